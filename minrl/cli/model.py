@@ -53,7 +53,8 @@ def merge_command(
 
     [bold]minrl model merge runs/single/grpo-seed0-1a2b3c4d[/]
 
-    Only trials with model.lora_merge=false need this. The model is written to
+    With model.lora_merge=false, run this before you use a policy in model.path or
+    model.others, or upload it. Evaluations need no merge. The model is written to
     policy/, in the precision of its training. The adapter stays in policy/adapter.
     If you name a trial, its averaged policy is merged too.
     """

@@ -155,7 +155,9 @@ def _run_evaluation_jobs(
     num_errors = 0
     started_at = time.monotonic()
     with connect_to_ray(address, stop, configs, concurrency), console.status("starting Ray") as status:
-        evaluate = ray.remote(max_retries=1)(run_evaluation_job)
+        # Only the end of a process frees all of its GPU memory. Ray does not infer this from `options`.
+        max_calls = 1 if any(config.resources.gpus for config in configs) else 0
+        evaluate = ray.remote(max_retries=1, max_calls=max_calls)(run_evaluation_job)
         waiting = list(zip(jobs, rows, configs, strict=True))
         running: dict[ray.ObjectRef, TrialRow] = {}
         num_done = 0

@@ -53,10 +53,10 @@ def test_an_adapter_saved_alone_is_merged_by_the_command_that_others_name(
     assert not (alone.path / "policy" / "config.json").exists()
 
     told = f"{alone.path / 'policy'} holds a LoRA adapter without its model: run `minrl model merge "
-    for command in (("evaluate", str(alone.path)), ("train", f"model.path={alone.path / 'policy'}", "--offline")):
-        rejected = minrl(*command)
-        assert rejected.returncode == 2
-        assert told in " ".join(rejected.stderr.split())
+    rejected = minrl("train", f"model.path={alone.path / 'policy'}", "--offline")
+    assert rejected.returncode == 2
+    assert told in " ".join(rejected.stderr.split())
+    assert minrl("evaluate", str(alone.path), "--problems", "4").returncode == 0
 
     assert minrl("model", "merge", str(alone.path)).returncode == 0
     assert policy(alone) == policy(whole)

@@ -8,45 +8,58 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+import torch
 from transformers import PreTrainedTokenizerBase
 
 from minrl.core.errors import ConfigError, make_damaged_error
-from minrl.core.files import parse_user_path
+from minrl.core.files import parse_user_path, read_json
 from minrl.trainer.config import ModelConfig, TrialConfig
-from minrl.trainer.config.machine import check_adapter_merged, check_models_available
+from minrl.trainer.config.hub import is_in_hub_cache
+from minrl.trainer.config.machine import ADAPTER_DIR, check_models_available
 from minrl.trainer.config.pretrained import HUB_NAMES, fetched_model_folder
 from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.models.loading import load_hf_config
+from minrl.trainer.records.adapter_base import find_adapter_base_model
 from minrl.trainer.records.checksums import find_checksum_mismatches
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.trial_ids import base_model_hash
+from minrl.trainer.records.trial_ids import base_model_hash, hash_json, weights_hash
 
 
 @dataclass(frozen=True)
 class EvaluatedModel:
     """A model to evaluate.
 
-    `name` is what the user wrote, `place` what transformers loads, `trial` set for a trial's policy.
+    `name` is what the user wrote, `place` its folder or Hub name, `trial` set for a trial's policy.
+    With a `base`, the policy is that model with the LoRA adapter in `place`.
     """
 
     name: str
     place: str
     trial: TrialRecord | None
     template_kwargs: Mapping[str, Any] = field(default_factory=dict, hash=False)
+    base: str | None = None
+
+    @property
+    def full_model(self) -> str:
+        """The folder or Hub name that transformers loads."""
+        return self.base or self.place
 
     @cached_property
     def identity(self) -> str:
         """16 hex digits over the contents of a local model, or over the name of a hub model."""
+        if self.base is not None and not Path(self.place, "config.json").is_file():
+            adapter = Path(self.place, ADAPTER_DIR)
+            return hash_json([read_json(adapter / "adapter_config.json"), weights_hash(adapter)])
         return base_model_hash(TrialConfig(model=ModelConfig(path=self.place)))
 
     @cached_property
     def tokenizer(self) -> PreTrainedTokenizerBase:
-        return load_tokenizer(self.place, self.template_kwargs)
+        return load_tokenizer(self.full_model, self.template_kwargs)
 
     @cached_property
     def positions(self) -> int | None:
         """The most tokens of prompt and response together; None if the model's configuration sets no limit."""
-        hf_config = load_hf_config(self.place).get_text_config()
+        hf_config = load_hf_config(self.full_model).get_text_config()
         return getattr(hf_config, "max_position_embeddings", None)
 
 
@@ -72,6 +85,9 @@ def resolve_evaluated_model(model: str, runs_dir: Path) -> EvaluatedModel:
             )
         return require_saved_policy(model, trial, "policy")
     if folder.is_dir() and not (folder / "config.json").is_file():
+        policy = folder.parent if folder.name == ADAPTER_DIR else folder
+        if base := _choose_adapter_base(policy, find_owning_trial(policy) or trial):
+            return EvaluatedModel(model, str(policy), None, base=base)
         raise ConfigError(f"{model} holds neither config.json nor trial.json: give the folder of a model or of a trial")
     check_models_available(TrialConfig(model=ModelConfig(path=model)))
     return EvaluatedModel(model, str(folder) if folder.is_dir() else model, None)
@@ -89,13 +105,29 @@ def find_owning_trial(model: Path) -> TrialRecord | None:
 
 
 def require_saved_policy(name: str, trial: TrialRecord, folder: str) -> EvaluatedModel:
-    """The policy in this `folder` of a trial. Raises `ConfigError` if it is only an adapter, missing or corrupted."""
+    """The policy in this `folder` of a trial. Raises `ConfigError` if it or its base is missing or corrupted."""
     policy = trial.path / folder
-    check_adapter_merged(policy)
     corrupted = find_checksum_mismatches(trial.path, below=f"{folder}/")
     if corrupted:
         raise make_damaged_error(corrupted[0], "it has changed since the trial wrote it")
-    return EvaluatedModel(name, str(policy), trial)
+    return EvaluatedModel(name, str(policy), trial, base=_choose_adapter_base(policy, trial))
+
+
+def _choose_adapter_base(policy: Path, trial: TrialRecord) -> str | None:
+    """The base model for the adapter in `policy`. None without LoRA, and if merged weights replace an absent base."""
+    if not (policy / ADAPTER_DIR / "adapter_config.json").is_file():
+        return None
+    if not (policy / "config.json").is_file():
+        base = find_adapter_base_model(policy, trial)
+        check_models_available(TrialConfig(model=ModelConfig(path=base)))
+        return base
+    if load_hf_config(policy).dtype is not torch.float32:  # in earlier releases, the rounded sum was the policy
+        return None
+    try:
+        base = find_adapter_base_model(policy, trial)
+    except ConfigError:
+        return None
+    return base if Path(base).is_dir() or is_in_hub_cache(base, "config.json") else None
 
 
 def require_different_models(first: EvaluatedModel, second: EvaluatedModel) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -35,6 +36,7 @@ from minrl.trainer.evaluation.metrics import (
     compute_evaluation_metrics,
     rows_by_set_and_difficulty,
 )
+from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
 from minrl.trainer.evaluation.rules import (
     SINGLE_TURN_HINT,
     ModelRules,
@@ -214,17 +216,23 @@ def plan_evaluation(request: EvaluationRequest) -> EvaluationPlan:
 
 
 def run_evaluation(
-    plan: EvaluationPlan, make_progress_callback: Callable[[EvaluatedModel], OnProgress]
+    plan: EvaluationPlan,
+    make_progress_callback: Callable[[EvaluatedModel], OnProgress],
+    samplers: PolicySamplerCache | None = None,
 ) -> EvaluationResult:
-    """Samples from one model after the other. `make_progress_callback` returns the progress callback for a model."""
+    """Samples from one model after the other. `make_progress_callback` returns the progress callback for a model.
+
+    `samplers` keeps the sampler for another evaluation.
+    """
     request = plan.asked
     if sets_thread_count(request.overrides):
         torch.set_num_threads(plan.config.engine.threads)
     try:
-        groups = [
-            _sample_and_grade_model(plan, index, make_progress_callback(model))
-            for index, model in enumerate(plan.subjects)
-        ]
+        with closing(PolicySamplerCache()) as temporary:
+            groups = [
+                _sample_and_grade_model(plan, index, make_progress_callback(model), samplers or temporary)
+                for index, model in enumerate(plan.subjects)
+            ]
     finally:
         for rules in plan.rules:
             close_ungraded_episodes(rules.task)
@@ -255,7 +263,9 @@ def run_evaluation(
     return EvaluationResult(groups, measured, compared)
 
 
-def _sample_and_grade_model(plan: EvaluationPlan, index: int, on_progress: OnProgress) -> list[Group]:
+def _sample_and_grade_model(
+    plan: EvaluationPlan, index: int, on_progress: OnProgress, samplers: PolicySamplerCache
+) -> list[Group]:
     """The graded responses of one of the plan's models, under its own rules."""
     model, rules, prompt_lengths, request = plan.subjects[index], plan.rules[index], plan.prompts[index], plan.asked
     config = replace(
@@ -266,7 +276,7 @@ def _sample_and_grade_model(plan: EvaluationPlan, index: int, on_progress: OnPro
     grader = rules.task if rules.grades and isinstance(rules.task, Task) else plan.task
     try:
         return sample_and_grade_problems(
-            model.place, config, grader, plan.problems, prompt_lengths, request.k, request.seed, on_progress, rules
+            model, config, grader, plan.problems, prompt_lengths, request.k, request.seed, on_progress, rules, samplers
         )
     except ConfigError as error:
         if rules.has_other_problems and rules.has_turns:

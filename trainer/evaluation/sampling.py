@@ -2,24 +2,22 @@
 
 from __future__ import annotations
 
-import gc
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass, replace
-
-import torch
 
 from minrl.core.seeds import derive_seed
 from minrl.trainer.config import RolloutConfig, TrialConfig
-from minrl.trainer.config.device import pick_device
 from minrl.trainer.config.sampling import MIN_PROBLEMS_PER_CALL, problems_per_sampler_call
 from minrl.trainer.custom_code.task_protocols import Task
+from minrl.trainer.evaluation.evaluated_model import EvaluatedModel
+from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
 from minrl.trainer.evaluation.rules import ModelRules
 from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.models.packing import pack_by_token_budget
 from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rollout import Group, Problem, Rollout
 from minrl.trainer.sampling import Sampler
-from minrl.trainer.sampling.build import build_saved_model_sampler
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
@@ -44,7 +42,7 @@ OnProgress = Callable[[SamplingProgress], None]
 
 
 def sample_and_grade_problems(
-    model_path: str,
+    model_path: str | EvaluatedModel,
     config: TrialConfig,
     task: Task,
     problems: Sequence[Problem],
@@ -53,22 +51,21 @@ def sample_and_grade_problems(
     seed: int,
     on_progress: OnProgress,
     model_rules: ModelRules | None = None,
+    samplers: PolicySamplerCache | None = None,
 ) -> list[Group]:
     """k graded responses to each problem, in order. `prompts` are the lengths of the prompts in tokens.
 
     `task` grades the responses. It also plays the episodes, unless the model has `model_rules`.
+    `samplers` keeps the sampler for the next model.
 
     With `generate`, chunks are the batches that `rollout.max_tokens_in_flight` allows, each with its own seed. So a
     response depends on the other problems in its chunk, as in training. With the other samplers each response has its
     own seed, and chunks change nothing. Equal arguments give equal responses on a CPU.
     """
     model_rules = model_rules or ModelRules(task, config.task)
-    rules = EpisodeRules(replace(config, task=model_rules.settings), model_rules.task, model_path, max(prompts))
-    backend = build_saved_model_sampler(
-        _size_config_for_evaluation(config, len(problems), k), model_path, pick_device(config), max(prompts)
-    )
-    tokenizer = None if config.evaluation.max_response_length is None else load_tokenizer(model_path)
-    sampler = make_evaluation_sampler(EpisodeSampler(backend, rules), config, tokenizer)
+    model = EvaluatedModel(model_path, model_path, None) if isinstance(model_path, str) else model_path
+    rules = EpisodeRules(replace(config, task=model_rules.settings), model_rules.task, model.full_model, max(prompts))
+    tokenizer = None if config.evaluation.max_response_length is None else load_tokenizer(model.full_model)
     graded = dict[int, Group]()
 
     def report_progress(phase: str) -> None:
@@ -77,7 +74,10 @@ def sample_and_grade_problems(
             SamplingProgress(len(graded), len(problems), phase, num_correct / (k * len(graded)) if graded else None)
         )
 
-    try:
+    with closing(PolicySamplerCache()) as temporary:
+        sized_config = _size_config_for_evaluation(config, len(problems), k)
+        backend = (samplers or temporary).load_policy(model, sized_config, max(prompts))
+        sampler = make_evaluation_sampler(EpisodeSampler(backend, rules), config, tokenizer)
         by_batch = isinstance(backend, TransformersSampler)
         for chunk_index, rows in enumerate(_split_into_chunks(prompts, k, config, by_batch)):
             report_progress("sampling")
@@ -89,12 +89,6 @@ def sample_and_grade_problems(
                 zip(rows, grade_rollouts(task, sampled, config.task, TrainerState.at_end(config)), strict=True)
             )
         report_progress("done")
-    finally:
-        backend.close()
-        del backend
-        gc.collect()
-        if torch.cuda.is_available():  # torch's cache would otherwise keep memory that a second model's vLLM needs
-            torch.cuda.empty_cache()
     return [graded[row] for row in range(len(problems))]
 
 

@@ -27,6 +27,7 @@ from minrl.trainer.models.lora import (
     get_layer_adapter,
     is_lora_layer,
     iter_merged_weights,
+    iter_policy_weights,
     list_target_modules,
     list_unmerged_lora_layers,
     load_checkpoint_state_dict,
@@ -101,6 +102,34 @@ def merge_saved_adapter(folder: Path, base: str | None = None) -> None:
         last = written.pop(CONFIG_FILE)  # written last, because it marks a folder as a model
         for file in (*written.values(), last):
             file.replace(folder / file.name)
+
+
+def load_adapted_model(folder: Path, base: Path | str, dtype: torch.dtype) -> PreTrainedModel:
+    """The model `base` with the adapter of the policy in `folder`. It is in bfloat16 if it was trained so."""
+    model = load_policy(base, torch.bfloat16 if (folder / ADAPTER_DIR / ROUNDING_FILE).is_file() else dtype)
+    _load_adapter(model, folder)
+    return model
+
+
+def load_adapted_weights(folder: Path, base: Path | str, dtype: torch.dtype) -> NamedWeights:
+    """The weights of `load_adapted_model`, for a sampler that computes in `dtype`."""
+    model = load_adapted_model(folder, base, dtype)
+    if _is_rounded_sum(folder):
+        adapted = lora_layers_by_weight_name(model)
+        return ((name, weight.bfloat16() if name in adapted else weight) for name, weight in iter_merged_weights(model))
+    return iter_merged_weights(model) if dtype is torch.float32 else iter_policy_weights(model)
+
+
+def read_separate_adapter_rank(folder: Path, dtype: torch.dtype) -> int:
+    """The rank of the adapters among `load_adapted_weights`; 0 if they are merged."""
+    if dtype is torch.float32 or _is_rounded_sum(folder):
+        return 0
+    return int(read_json(folder / ADAPTER_DIR / "adapter_config.json")["r"])
+
+
+def _is_rounded_sum(folder: Path) -> bool:
+    file = folder / ADAPTER_DIR / ROUNDING_FILE
+    return file.is_file() and "dtype" in read_json(file)
 
 
 def read_saved_adapter_rank(folder: Path | str, dtype: torch.dtype) -> int:

@@ -9,6 +9,7 @@ from pathlib import Path
 from minrl.core.errors import ConfigError
 from minrl.core.files import read_json
 from minrl.trainer.config import ModelConfig
+from minrl.trainer.config.hub import find_cached_file
 from minrl.trainer.config.machine import ADAPTER_DIR
 from minrl.trainer.records.directory import BASE_WEIGHTS_KEY, MODEL_HASH_KEY, TrialRecord
 from minrl.trainer.records.trial_ids import hash_json, pretrained_model_hash, weights_hash
@@ -31,8 +32,9 @@ def find_adapter_base_model(policy: Path, trial: TrialRecord) -> str:
     )
     if folder is not None:
         return str(folder)
-    if not Path(recorded).is_absolute() and (not trial.exists or _is_recorded_hub_model(recorded, trial)):
-        return recorded
+    is_on_hub = not Path(recorded).is_absolute() and (not trial.exists or _is_recorded_hub_model(recorded, trial))
+    if is_on_hub and (model := _find_recorded_commit(recorded, trial)):
+        return model
     raise ConfigError(
         f"the base model of {policy} was in {recorded}, which is gone or has changed: run "
         f"`minrl model merge {shlex.quote(str(policy))} --base FOLDER`"
@@ -61,3 +63,13 @@ def _is_recorded_base_model(folder: Path, recorded: str, trial: TrialRecord) -> 
 
 def _is_recorded_hub_model(name: str, trial: TrialRecord) -> bool:
     return trial.environment().get(MODEL_HASH_KEY) in (None, hash_json({"hub": name}))
+
+
+def _find_recorded_commit(name: str, trial: TrialRecord) -> str | None:
+    """`name`, unless the Hub's cache has moved to another commit. Then the trial's snapshot; None if that is gone."""
+    commits = trial.environment().get("model_commits") if trial.exists else None
+    cached = find_cached_file(name, "config.json")
+    if not commits or cached is None or cached.parent.name == commits[-1]:
+        return name
+    snapshot = cached.parent.with_name(commits[-1])
+    return str(snapshot) if (snapshot / "config.json").is_file() else None

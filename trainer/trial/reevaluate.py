@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.evaluation.base_model import BASE_MODEL_SEED, BaseModelEvaluation
 from minrl.trainer.evaluation.evaluated_model import require_saved_policy
 from minrl.trainer.evaluation.final import AveragedWeightsResult, final_evaluation_seed, save_final_evaluation
+from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
 from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationRequest, plan_evaluation, run_evaluation
 from minrl.trainer.evaluation.size import EvaluationSize
 from minrl.trainer.records.base_model import find_recorded_base_id
@@ -51,18 +53,21 @@ def reevaluate_trial(path: Path, size: EvaluationSize, runs_dir: Path, allowed_c
             planned, subjects=policies, prompts=[*planned.prompts, *planned.prompts], rules=list(planned.rules) * 2
         )
     started_at = time.perf_counter()
-    result = run_evaluation(planned, lambda subject: lambda progress: None)
+    with closing(PolicySamplerCache()) as samplers:
+        result = run_evaluation(planned, lambda subject: lambda progress: None, samplers)
+        seconds = time.perf_counter() - started_at
+        base_metrics = _evaluate_base_model(record, planned, runs_dir / ".bases", samplers)
     averaged = None if power is None else AveragedWeightsResult(result.groups[1], power)
-    seconds = time.perf_counter() - started_at
     warnings = [*planned.trained_on, *planned.rules[0].warnings]
-    base_metrics = _evaluate_base_model(record, planned, runs_dir / ".bases")
     if base_metrics is None:
         warnings.append("a base model is missing or has changed since training, so it was not evaluated")
     save_final_evaluation(record, status.step, result.groups[0], size, seconds, averaged, base_metrics)
     return warnings
 
 
-def _evaluate_base_model(record: TrialRecord, planned: EvaluationPlan, bases_dir: Path) -> dict[str, float] | None:
+def _evaluate_base_model(
+    record: TrialRecord, planned: EvaluationPlan, bases_dir: Path, samplers: PolicySamplerCache
+) -> dict[str, float] | None:
     """The metrics of the trial's base model in the `planned` evaluation; None if that model is not here."""
     base = _find_base_model(record, bases_dir)
     if base is None:
@@ -75,12 +80,12 @@ def _evaluate_base_model(record: TrialRecord, planned: EvaluationPlan, bases_dir
         base_plan = replace(
             planned,
             asked=replace(planned.asked, seed=BASE_MODEL_SEED),
-            subjects=[replace(planned.subjects[0], place=str(base_path), trial=None)],
+            subjects=[replace(planned.subjects[0], place=str(base_path), trial=None, base=None)],
             prompts=planned.prompts[:1],
             task=task,
             rules=[replace(planned.rules[0], task=task)],
         )
-        return run_evaluation(base_plan, lambda subject: lambda progress: None).groups[0]
+        return run_evaluation(base_plan, lambda subject: lambda progress: None, samplers).groups[0]
 
     settings = replace(
         planned.config.evaluation,

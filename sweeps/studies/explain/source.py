@@ -17,6 +17,7 @@ from minrl.sweeps.planning.trials import expand_to_trials, read_plan
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.config.device import pick_device
+from minrl.trainer.config.machine import ADAPTER_DIR, check_adapter_merged
 from minrl.trainer.config.schema import AlgorithmConfig, needs_base_training
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.engines.distributed.launch import LocalLauncher
@@ -24,7 +25,8 @@ from minrl.trainer.engines.legacy_checkpoints import drop_frozen_parameters
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.evaluation.evaluated_model import resolve_evaluated_model
 from minrl.trainer.models.build import load_policy
-from minrl.trainer.models.lora import load_checkpoint_state_dict
+from minrl.trainer.models.lora import checkpoint_state_dict, load_checkpoint_state_dict
+from minrl.trainer.models.lora_files import load_adapted_model
 from minrl.trainer.records.base_model import find_recorded_base_id
 from minrl.trainer.records.checkpoint import read_checkpoint
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
@@ -51,7 +53,8 @@ class SourceCheckpoint:
 
     @property
     def is_own_reference(self) -> bool:
-        return self.trial is None or (bool(self.config.model.lora_rank) and self.place.name == "policy")
+        is_merged = bool(self.config.model.lora_rank) and (self.place / "config.json").is_file()
+        return self.trial is None or is_merged
 
 
 def load_spec_to_explain(sweep: str, runs_dir: Path, allow_code: Sequence[str]) -> SweepSpec:
@@ -91,6 +94,7 @@ def find_source_checkpoint(
     )
     if model is not None and (not trial.exists or trial.config().program.command is not None):
         path = resolve_evaluated_model(model, runs_dir).place
+        check_adapter_merged(Path(path))
         variants = _build_variant_configs(spec, spec.seeds[0] if seed is None else seed, {}, runs_dir)
         return SourceCheckpoint(model, variants[baseline], variants, Path(path))
     identity, config = trial.identity(), trial.config()
@@ -158,12 +162,14 @@ def load_source_policy(source: SourceCheckpoint, runs_dir: Path) -> tuple[TrialC
     parts = build_components(config, base, LocalLauncher())
     assert isinstance(parts.engine, TorchEngine)
     if not source.is_own_reference:
-        load_checkpoint_state_dict(parts.engine.policy, _load_policy_weights(source.place, parts.engine.policy))
+        load_checkpoint_state_dict(parts.engine.policy, _load_policy_weights(source.place, base, parts.engine.policy))
     parts.generator.load_weights(parts.engine.weights())
     return parts, base
 
 
-def _load_policy_weights(path: Path, policy: torch.nn.Module) -> Mapping[str, torch.Tensor]:
+def _load_policy_weights(path: Path, base: Path, policy: torch.nn.Module) -> Mapping[str, torch.Tensor]:
+    if (path / ADAPTER_DIR).is_dir():
+        return checkpoint_state_dict(load_adapted_model(path, base, torch.float32))
     if path.name == "policy":
         return dict(load_policy(path, torch.float32).state_dict())
     if isinstance(checkpoint := read_checkpoint(path, mmap=True), str):

@@ -11,7 +11,7 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.sweeps.studies.explain.variants import find_differing_episode_rules
 from minrl.trainer.config.compose import compose
-from minrl.trainer.evaluation import sampling
+from minrl.trainer.evaluation import policy_sampler
 from minrl.trainer.evaluation.base_model import BaseModelEvaluation
 from minrl.trainer.evaluation.display import describe_evaluation_plan, list_evaluation_warnings
 from minrl.trainer.evaluation.results import build_evaluation_summary
@@ -35,8 +35,8 @@ class Caller:
 @pytest.fixture
 def make_trial(policies, tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(Path(__file__).parent)
-    monkeypatch.setattr(sampling, "build_saved_model_sampler", lambda *arguments: Caller())
-    monkeypatch.setattr(sampling.gc, "collect", lambda: None)
+    monkeypatch.setattr(policy_sampler, "build_saved_model_sampler", lambda *arguments: Caller())
+    monkeypatch.setattr(policy_sampler.gc, "collect", lambda: None)
     seeds = count(1)
 
     def make(task, *settings):

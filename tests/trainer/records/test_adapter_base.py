@@ -19,10 +19,12 @@ def write_model(folder, weights="1"):
     (folder / "model.safetensors").write_text(weights)
 
 
-def write_trial(project, base):
+def write_trial(project, base, **environment):
     trial, config = TrialRecord(project / "runs" / "single" / "grpo"), compose([f"model.path={base}"])
     trial.create(
-        config, TrialIdentity("single", "grpo", 0, "0" * 16), {MODEL_HASH_KEY: pretrained_model_hash(config.model)}
+        config,
+        TrialIdentity("single", "grpo", 0, "0" * 16),
+        {MODEL_HASH_KEY: pretrained_model_hash(config.model), **environment},
     )
     (trial.path / "policy" / "adapter").mkdir(parents=True)
     (trial.path / "policy/adapter/adapter_config.json").write_text(json.dumps({"base_model_name_or_path": str(base)}))
@@ -49,3 +51,12 @@ def test_base_model_is_found_after_the_project_has_moved(tmp_path, place):
 def test_a_name_on_the_hub_stays(tmp_path):
     write_trial(tmp_path, "owner/model")
     assert found(tmp_path) == "owner/model"
+
+
+def test_a_newer_commit_on_the_hub_is_not_the_base_model(tmp_path, monkeypatch):
+    write_trial(tmp_path, "owner/model", model_commits=["old"])
+    monkeypatch.setattr("minrl.trainer.records.adapter_base.find_cached_file", lambda _, file: tmp_path / "new" / file)
+    with pytest.raises(ConfigError, match="owner/model"):
+        found(tmp_path)
+    write_model(tmp_path / "old")
+    assert found(tmp_path) == str(tmp_path / "old")

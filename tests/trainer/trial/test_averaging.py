@@ -137,8 +137,11 @@ def test_with_lora_the_adapters_are_averaged_and_merged_later(
     record = train(tmp_path / "trial", *settings)
     assert_average(record, OF_THREE, "adapter/adapter_model.safetensors")
     at_once = results(record)
-    assert minrl("model", "merge", "trial").returncode == 0
     (tmp_path / ".bases").symlink_to(bases_dir)
+    reevaluate_trial(record.path, EvaluationSize(4), tmp_path)
+    assert results(record) == at_once
+    assert not list(record.path.rglob("model.safetensors"))
+    assert minrl("model", "merge", "trial").returncode == 0
     reevaluate_trial(record.path, EvaluationSize(4), tmp_path)
     assert results(record) == at_once
 
