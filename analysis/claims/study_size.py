@@ -195,6 +195,9 @@ def _forecast_evaluation_noise(finding: ClaimFinding, source: Runs, responses: i
         new = _EvaluationSize(responses, problems or used.problems)
     else:
         new = used if finding.request.endpoint == "score" else _get_configured_eval_size(source, used, problems)
+        if finding.request.endpoint == "final_score" and keys.AVERAGE_POWER in source.logged:
+            last_weights_k = _float_or_zero(source.runs.iloc[0].get("evaluation.last_weights_k"))
+            new = _EvaluationSize(min(new.responses, last_weights_k or new.responses), new.problems)
     variance = parts.responses + parts.problems
     remaining = (
         parts.responses * used.total_responses / new.total_responses + parts.problems * used.problems / new.problems

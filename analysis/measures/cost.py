@@ -11,11 +11,11 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.measures.cumulative_cost import pivot_metric_by_step
-from minrl.analysis.measures.endpoints import FINAL_PREFIX
 from minrl.analysis.measures.evaluation_time import (
     choose_problems_option,
     estimate_response_seconds,
     infer_num_heldout_problems,
+    read_final_response_counts,
 )
 from minrl.analysis.runs import Runs, has_custom_trainer
 from minrl.core import keys
@@ -106,15 +106,19 @@ def find_reevaluation_options(source: Runs) -> tuple[int, int | None] | None:
 
     None if the runs have their own final evaluation, or none. The second value is None for all problems.
     """
-    k_values = [int(name.removeprefix(FINAL_PREFIX)) for name in source.logged if name.startswith(FINAL_PREFIX)]
+    k_values = read_final_response_counts(source).values()
     if not k_values or has_custom_trainer(source):
         return None
     num_problems = source.metrics.loc[
         source.metrics["key"] == keys.final_key(keys.VAL_ALL, keys.PROBLEMS), "value"
     ].max()
     planned_k, planned_problems = (source.runs.iloc[0].get(f"evaluation.final_{name}") for name in ("k", "problems"))
+    last_weights_k = (
+        source.runs.iloc[0].get("evaluation.last_weights_k") if keys.AVERAGE_POWER in source.logged else None
+    )
     if (
         pd.notna(planned_k)
+        and not (pd.notna(last_weights_k) and min(k_values) > last_weights_k)
         and planned_k == max(k_values)
         and not (pd.notna(planned_problems) and num_problems > planned_problems)
     ):

@@ -52,15 +52,13 @@ class EndScoreResolver:
         """
         if name not in END_SCORE_ALIASES:
             return name
-        if not _all_have_same_value(
-            self._setting_by_run(FINAL_PREFIX, keys.final_key(keys.VAL_ALL, keys.PROBLEMS)), run_ids
-        ):
-            return "score"
-        if name == STEADY_SCORE and _all_have_same_value(
-            self._setting_by_run(AVERAGED_PREFIX, keys.AVERAGE_POWER), run_ids
+        problems = keys.final_key(keys.VAL_ALL, keys.PROBLEMS)
+        if name == STEADY_SCORE and all(
+            _all_have_same_value(self._setting_by_run(AVERAGED_PREFIX, setting), run_ids)
+            for setting in (keys.AVERAGE_POWER, problems)
         ):
             return "averaged_score"
-        return "final_score"
+        return "final_score" if _all_have_same_value(self._setting_by_run(FINAL_PREFIX, problems), run_ids) else "score"
 
     def _setting_by_run(self, accuracy: str, setting: str) -> dict[Any, float]:
         """The metric `setting` of an evaluation, by run_id; 0 if not recorded. Only runs with `accuracy`."""

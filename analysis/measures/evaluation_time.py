@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pandas as pd
 
-from minrl.analysis.measures.endpoints import FINAL_PREFIX, HELD_OUT_PREFIX
+from minrl.analysis.measures.endpoints import AVERAGED_PREFIX, FINAL_PREFIX, HELD_OUT_PREFIX
 from minrl.analysis.runs import Runs
 from minrl.core import keys
 
@@ -90,11 +90,17 @@ def _count_periodic_responses(runs: Runs) -> float:
     return float((runs.runs["evaluation.k"] * runs.runs["heldout"]).median())
 
 
+def read_final_response_counts(runs: Runs) -> dict[str, int]:
+    """The responses to each problem, for each logged accuracy of last or averaged weights."""
+    names = [name for name in runs.logged if name.startswith((FINAL_PREFIX, AVERAGED_PREFIX))]
+    return {name: int(name.rpartition("_")[2]) for name in names}
+
+
 def _count_final_responses(runs: Runs) -> pd.Series[float]:
-    """Responses in the final evaluation, by run_id."""
-    k_by_metric = {name: int(name.removeprefix(FINAL_PREFIX)) for name in runs.logged if name.startswith(FINAL_PREFIX)}
+    """Responses in the final evaluation, by run_id. With averaged weights, the mean of the two policies."""
+    k_by_metric = read_final_response_counts(runs)
     rows = runs.metrics[runs.metrics["key"].isin(k_by_metric)]
-    k = rows["key"].astype(object).map(k_by_metric).groupby(rows["run_id"].astype(str)).max()
+    k = rows["key"].astype(object).map(k_by_metric).groupby(rows["run_id"].astype(str)).mean()
     return k * _read_last_values(runs, _NUM_PROBLEMS_KEY)["value"]
 
 

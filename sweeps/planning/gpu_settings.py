@@ -30,7 +30,7 @@ SAVINGS_BY_SCALE = {
         "evaluation.final_k=16",
     ),
     "paper_24gb": ("rollout.score_problems=16", "evaluation.every=20"),
-    "paper_small": (),
+    "paper_small": ("evaluation.last_weights_k=2",),
     "one_gpu": ("rollout.score_problems=8", "evaluation.every=20"),
 }
 RESAMPLE_AHEAD = "rollout.resample_ahead=true"

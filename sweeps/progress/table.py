@@ -137,7 +137,8 @@ def describe_trials_not_done(rows: Sequence[TrialRow]) -> dict[str, str]:
 def _compute_base_model_accuracy(rows: Sequence[TrialRow]) -> float | None:
     """The mean accuracy of the trials' base models in the final evaluation; None unless all trials have it."""
     prefix = keys.base_final_key(keys.VAL_ALL, keys.AVERAGE_AT)
-    values = [value for row in rows for key, value in row.metrics.items() if key.startswith(prefix)]
+    by_trial = [[value for key, value in row.metrics.items() if key.startswith(prefix)] for row in rows]
+    values = [accuracies[0] for accuracies in by_trial if accuracies]
     return mean_or_none(values) if len(values) == len(rows) else None
 
 

@@ -159,7 +159,11 @@ def _explain_not_reusable(row: Mapping[Any, Any], trial: PlannedTrial) -> str | 
     if trial.config.program.command is not None:  # minrl's version and settings do not affect a custom trainer
         return None
     power = "evaluation.average_power"  # a trial without an average is compared by its last policy
-    names = LENGTH_AND_EVALUATION if pd.isna(row.get(power)) else (*LENGTH_AND_EVALUATION, power)
+    names = (
+        LENGTH_AND_EVALUATION
+        if pd.isna(row.get(power))
+        else (*LENGTH_AND_EVALUATION, power, "evaluation.last_weights_k")
+    )
     if differences := _compare_settings(row, flatten_config(trial.config), names):
         return f"the archive has {join_truncated(differences, 3)}"
     change = describe_version_changes(row, config_to_dict(trial.config))
@@ -247,8 +251,10 @@ def _write_trial_record(
     lines = _build_metric_lines(metric_rows[~is_final])
     record.replace_metrics(_fill_step_gaps(lines))
     for line in _build_metric_lines(metric_rows[is_final]):
-        responses = by_step[FINAL_FOLDER][line.step]["responses"][0].as_py()
-        write_final_metrics(record, line, EvaluationSize(responses, trial.config.evaluation.final_problems).to_dict())
+        last_k = by_step[FINAL_FOLDER][line.step]["responses"][0].as_py()
+        k = (by_step[AVERAGED_FOLDER] or by_step[FINAL_FOLDER])[line.step]["responses"][0].as_py()
+        size = EvaluationSize(k, trial.config.evaluation.final_problems, last_weights_k=last_k if last_k < k else None)
+        write_final_metrics(record, line, size.to_dict())
     write_checksums(record.path, record.permanent_files())
     record.write_status(_build_status(archived.row, trial, lines))
 

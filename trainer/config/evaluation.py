@@ -39,8 +39,18 @@ class EvaluationConfig:
     """Cut responses off after this many tokens, at most `rollout.max_response_length`; null for that limit."""
     max_turns: int | None = None
     """Most messages of the model in an evaluated episode; null for `task.max_turns`. It can be higher or lower."""
+    last_weights_k: int | None = field(default=None, metadata=OPERATIONAL)
+    """If the final evaluation has averaged weights, the last weights get at most this many responses; null for all."""
 
 
 def weight_averaging_power(evaluation: EvaluationConfig) -> float | None:
     """The power with which a trial averages its weights; None if it does not, as without a final evaluation."""
     return None if evaluation.final_k is None else evaluation.average_power
+
+
+def list_final_response_counts(evaluation: EvaluationConfig) -> list[int]:
+    """The responses to each problem in the final evaluation: of the last weights, and of the averaged ones if any."""
+    k = evaluation.final_k
+    if k is None:
+        return []
+    return [k] if evaluation.average_power is None else [min(k, evaluation.last_weights_k or k), k]

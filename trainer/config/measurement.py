@@ -48,7 +48,7 @@ _PATTERNS_BY_ROLE = {
     "task.data.* model.others.* "
     "model.lora_* model.base_seed rollout.n rollout.prompts_per_step rollout.refresh_every evaluation.every "
     "rollout.score_problems rollout.resample_ahead "
-    "evaluation.k evaluation.final_k evaluation.*problems evaluation.average_power",
+    "evaluation.k evaluation.final_k evaluation.last_weights_k evaluation.*problems evaluation.average_power",
 }
 
 

@@ -230,7 +230,12 @@ def _size_errors(config: TrialConfig) -> Sequence[str]:
     power = config.evaluation.average_power
     if power is not None and power < 1:
         errors.append(f"evaluation.average_power={power:g} must be at least 1, or null for no average")
-    for name, meaning in (("score_problems", "all"), ("final_problems", "all"), ("final_k", "no final evaluation")):
+    for name, meaning in (
+        ("score_problems", "all"),
+        ("final_problems", "all"),
+        ("final_k", "no final evaluation"),
+        ("last_weights_k", "all"),
+    ):
         value = getattr(config.evaluation, name)
         if value is not None and value <= 0:
             errors.append(f"evaluation.{name}={value} must be above 0, or null for {meaning}")

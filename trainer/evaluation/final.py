@@ -48,12 +48,17 @@ def save_final_evaluation(
     base: the metrics of the base model in the same evaluation.
     """
     by_set = record.config().evaluation.mean_of_sets
-    metrics = compute_final_metrics(groups, size.k, keys.final_key, by_set) | {keys.timing_key("final"): seconds}
+    last_k = size.k if averaged is None else size.last_weights_k or size.k
+    metrics = compute_final_metrics(groups, last_k, keys.final_key, by_set) | {keys.timing_key("final"): seconds}
     if averaged is not None:
         metrics |= compute_final_metrics(averaged.groups, size.k, keys.averaged_key, by_set) | {
             keys.AVERAGE_POWER: averaged.power
         }
-    metrics.update(base or {})
+    for key, value in (base or {}).items():
+        metrics[key] = value
+        section, _, name = key.rpartition("/")
+        if name == keys.average_at(size.k):  # it estimates the same for every k, and comparisons match the names
+            metrics[f"{section}/{keys.average_at(last_k)}"] = value
     line = MetricLine(step, time.time_ns() // 1_000_000, metrics)
     write_final_evaluation(record, line, size.to_dict(), groups, () if averaged is None else averaged.groups)
     return line

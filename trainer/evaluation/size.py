@@ -5,25 +5,32 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.evaluation import list_final_response_counts
 
 
 @dataclass(frozen=True)
 class EvaluationSize:
     """The size of an evaluation: k responses to each held-out problem, and settings that differ from the trial's.
 
-    `problems` limits the number of problems (None: all).
+    `problems` limits the number of problems (None: all). `last_weights_k` is set if the last weights get fewer
+    responses than the averaged ones.
     """
 
     k: int
     problems: int | None = None
     overrides: tuple[str, ...] = ()
+    last_weights_k: int | None = None
 
     def to_dict(self) -> dict[str, object]:
         """The size as a trial's record keeps it."""
-        return {"k": self.k, "problems": self.problems, "overrides": list(self.overrides)}
+        fewer = {} if self.last_weights_k is None else {"last_weights_k": self.last_weights_k}
+        return {"k": self.k, "problems": self.problems, "overrides": list(self.overrides), **fewer}
 
 
 def final_evaluation_size(config: TrialConfig) -> EvaluationSize | None:
     """The size of the final evaluation at the end of a trial; None without one."""
     k = config.evaluation.final_k
-    return None if k is None else EvaluationSize(k, config.evaluation.final_problems)
+    if k is None:
+        return None
+    last_k = list_final_response_counts(config.evaluation)[0]
+    return EvaluationSize(k, config.evaluation.final_problems, last_weights_k=last_k if last_k < k else None)

@@ -64,7 +64,8 @@ def save_and_evaluate_policies(
         size = None
     saver.save_policy(record.path / "policy")
     seed = final_evaluation_seed(parts.config.seed)
-    groups, seconds = _sample_and_grade(parts, size, tokenizer, seed)
+    last_size = size if size is None or power is None else replace(size, k=size.last_weights_k or size.k)
+    groups, seconds = _sample_and_grade(parts, last_size, tokenizer, seed)
     averaged = None
     if power is None:
         shutil.rmtree(record.path / AVERAGED_POLICY_DIR, ignore_errors=True)  # from an earlier end of this trial

@@ -55,6 +55,7 @@ WITHOUT_EFFECT = {
     *("engine.ranks", "engine.zero_stage", "engine.offload"),  # how the work is spread: rounding
     *(f"model.sft.{name}" for name in vars(SftRecipe())),  # of a given model alone
     *("evaluation.final_k", "evaluation.final_problems", "evaluation.average_power"),  # after training
+    "evaluation.last_weights_k",
     *("task.clean", "task.clean_version", "task.data"),  # they count through the data that they give
     *("task.concurrency", "task.timeout_s", "task.retries", "task.hang_timeout_s"),
     *("program.resume", "program.metrics", "program.folder", "program.evaluate"),

@@ -18,7 +18,7 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.evaluation.size import EvaluationSize
 from minrl.trainer.records.checksums import find_checksum_mismatches
 from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, TrialIdentity, TrialRecord
-from minrl.trainer.records.reevaluation import read_all_metric_lines, read_final_metrics
+from minrl.trainer.records.reevaluation import read_all_metric_lines, read_final_eval_settings, read_final_metrics
 from minrl.trainer.records.stop_request import request_stop
 from minrl.trainer.records.trial_ids import compute_trial_id
 from minrl.trainer.trial.reevaluate import reevaluate_trial
@@ -144,6 +144,20 @@ def test_with_lora_the_adapters_are_averaged_and_merged_later(
     assert minrl("model", "merge", "trial").returncode == 0
     reevaluate_trial(record.path, EvaluationSize(4), tmp_path)
     assert results(record) == at_once
+
+
+def test_fewer_responses_of_the_last_weights_change_no_other_result(
+    train: Train, undisturbed: TrialRecord, tmp_path: Path
+) -> None:
+    record = train(tmp_path, "evaluation.last_weights_k=2")
+    fewer, usual = results(record)[-1], results(undisturbed)[-1]
+    assert record.identity() == undisturbed.identity()
+    assert all(fewer[key] == value for key, value in usual.items() if not key.startswith("final/"))
+    assert [key for key in fewer if key.startswith("final/all/average")] == ["final/all/average_at_2"]
+    assert fewer["base_final/all/average_at_2"] == usual["base_final/all/average_at_4"]
+    assert read_final_eval_settings(record) != read_final_eval_settings(undisturbed)  # so reevaluate does not skip it
+    with pytest.raises(ConfigError, match="last_weights_k=0"):
+        train(tmp_path, "evaluation.last_weights_k=0")
 
 
 def test_a_power_below_1_is_rejected(tiny_config: Callable[..., TrialConfig]) -> None:
