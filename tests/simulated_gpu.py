@@ -185,6 +185,28 @@ def discard_tensors(model: nn.Module) -> list[str]:
     return sorted(names)
 
 
+def break_adapters(fault: str, patch: pytest.MonkeyPatch | None = None) -> None:
+    """After each copy and its checks, vLLM's adapters become "zeroed", or "stale": those of the copy before."""
+    from minrl.trainer.sampling.vllm_sampler import VllmSampler
+
+    load_weights = VllmSampler.load_weights
+    previous: dict[tuple[nn.Module, str], Tensor] = {}
+
+    @torch.inference_mode()
+    def overwrite(model: nn.Module) -> None:
+        for layer in model.modules():
+            for name in vars(layer).keys() & {"adapter_down", "adapter_up"}:
+                given = getattr(layer, name).clone()
+                getattr(layer, name).copy_(previous.get((layer, name), given) if fault == "stale" else 0 * given)
+                previous[layer, name] = given
+
+    def load_and_overwrite(sampler: VllmSampler, weights: Any) -> None:
+        load_weights(sampler, weights)
+        sampler._llm.apply_model(overwrite)
+
+    (patch or pytest.MonkeyPatch()).setattr(VllmSampler, "load_weights", load_and_overwrite)
+
+
 def _list_unsaved_tensors(module: nn.Module) -> Iterator[tuple[str, Tensor]]:
     yield from module.named_parameters(recurse=False)
     for name, value in vars(module).items():

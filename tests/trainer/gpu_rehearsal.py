@@ -37,7 +37,10 @@ def rehearse_scale(folder: Path, scale: str, *settings: str) -> tuple[dict[str, 
 
 
 def check_lora_with_sleeping_vllm(folder: Path) -> None:
-    _check_passed(*rehearse_scale(folder, "paper_24gb"))
+    report, log = rehearse_scale(folder, "paper_24gb")
+    _check_passed(report, log)
+    assert report["trials"][0]["measured"]["adapter_logprob_effect"] > 0
+    assert "KV cache" in log
 
 
 def check_zero2_in_bfloat16(folder: Path, ranks: int) -> None:

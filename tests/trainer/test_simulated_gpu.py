@@ -43,6 +43,15 @@ def test_a_rehearsal_that_mixes_devices_fails(tmp_path: Path, monkeypatch: pytes
     assert "in compute_token_losses" in log
 
 
+@pytest.mark.parametrize("fault", ["zeroed", pytest.param("stale", marks=pytest.mark.thorough)])
+def test_a_rehearsal_with_a_wrong_adapter_fails(fault: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """At this learning rate, the trial's own checks see nothing."""
+    simulate_in_rehearsals(tmp_path, monkeypatch, f"import tests.simulated_gpu as gpu; gpu.break_adapters({fault!r})")
+    report, log = rehearse_scale(tmp_path, "paper_24gb", "optim.lr=3e-5")
+    [trial] = report["trials"]
+    assert "adapter_check.py" in trial["failure"]["places"][-1], log
+
+
 def test_the_simulated_sleep_keeps_only_registered_buffers() -> None:
     layer = torch.nn.Linear(2, 2)
     layer.register_buffer("cos_sin_cache", torch.ones(2), persistent=False)

@@ -12,7 +12,7 @@ from transformers.models.auto.modeling_auto import MODEL_FOR_CAUSAL_LM_MAPPING_N
 
 from minrl.trainer.sampling.vllm_isolation import VLLM_ENVIRONMENT, VllmIsolation, import_vllm_class
 from minrl.trainer.sampling.vllm_limits import CPU_HEAD_SIZES
-from minrl.trainer.sampling.vllm_sampler import SLEEP_TAGS
+from minrl.trainer.sampling.vllm_sampler import SECOND_SLEEPING_ENGINE, SLEEP_TAGS
 from minrl.trainer.sampling.vllm_weights import CHECKED_MODEL_TYPES
 
 pytestmark = [
@@ -80,6 +80,11 @@ def test_arguments_on_a_gpu(name, arguments):
 def test_sleep_tags():
     """vllm_sampler.py wakes each part by its name. A further part would stay asleep."""
     assert set(resolve_name("vllm.v1.executor.abstract:SLEEP_TAGS")) == set(SLEEP_TAGS)
+
+
+def test_error_of_a_second_sleeping_engine():
+    """vllm_sampler.py recognises this error by its text."""
+    assert SECOND_SLEEPING_ENGINE in inspect.getsource(resolve_name("vllm.v1.worker.gpu_worker"))
 
 
 def test_key_of_compiled_code():

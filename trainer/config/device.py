@@ -39,6 +39,8 @@ def pick_device(config: TrialConfig) -> torch.device:
     # PyTorch prefers cuDNN's attention on recent GPUs. It prepares for each new shape, which in sampling is every
     # token.
     torch.backends.cuda.enable_cudnn_sdp(False)
+    # cuBLAS may otherwise round partial sums to bfloat16, which distorts the small output of a LoRA adapter.
+    torch.backends.cuda.matmul.allow_bf16_reduced_precision_reduction = False
     return torch.device("cuda")
 
 

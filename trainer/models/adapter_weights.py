@@ -37,14 +37,19 @@ class LoraAdapter(NamedTuple):
         return LoraAdapter(self.up.T, self.down.T)
 
 
-def linear_with_adapter(x: Tensor, weight: Tensor, bias: Tensor | None, adapter: LoraAdapter | None) -> Tensor:
-    """Like `functional.linear` with the changed weight. An adapter of zeros gives the same result as none."""
+def linear_with_adapter(
+    x: Tensor, weight: Tensor, bias: Tensor | None, adapter: LoraAdapter | None, in_place: bool = False
+) -> Tensor:
+    """Like `functional.linear` with the changed weight. An adapter of zeros gives the same result as none.
+
+    `in_place` saves a copy, but autocast and `cpu_bfloat16` do not apply to it.
+    """
     rows = x.reshape(-1, x.shape[-1])
     if adapter is None:
         output = functional.linear(rows, weight)
     else:
         change = functional.linear(functional.linear(rows, adapter.down), adapter.up)
-        output = torch.addmm(change, rows, weight.T)
+        output = change.addmm_(rows, weight.T) if in_place else torch.addmm(change, rows, weight.T)
     if bias is not None:  # last, because the small change would be lost in it
         output += bias
     return output if x.dim() == 2 else output.view(*x.shape[:-1], len(weight))

@@ -40,13 +40,26 @@ def list_adaptable_weights(model: Any) -> set[str]:
 def set_adapters(model: Any, adapters: Mapping[str, LoraAdapter]) -> None:
     """Overwrites all adapters of vLLM's `model`, which sleep mode discards. A layer without one gets zeros."""
     for layer in _adapted_layers(model):
-        if adapters.keys().isdisjoint(layer.adapter_sources):
-            layer.adapter_down.zero_()
-            layer.adapter_up.zero_()
-        else:
-            stacked = stack_adapters([adapters[name] for name in layer.adapter_sources])
-            layer.adapter_down.copy_(stacked.down)
-            layer.adapter_up.copy_(stacked.up)
+        down, up = _stack_layer_adapters(layer, adapters)
+        layer.adapter_down.copy_(down)
+        layer.adapter_up.copy_(up)
+
+
+@torch.inference_mode()
+def find_mismatched_adapters(model: Any, adapters: Mapping[str, LoraAdapter]) -> list[str]:
+    """Reads the adapters of vLLM's `model` back, and names those that differ from `adapters`."""
+    names = []
+    for layer in _adapted_layers(model):
+        pairs = zip((layer.adapter_down, layer.adapter_up), _stack_layer_adapters(layer, adapters), strict=True)
+        if not all(actual.allclose(given.to(actual), rtol=0, atol=0, equal_nan=True) for actual, given in pairs):
+            names.append(f"the adapter of {layer.adapter_sources[0]}")
+    return names
+
+
+def _stack_layer_adapters(layer: Any, adapters: Mapping[str, LoraAdapter]) -> LoraAdapter:
+    if adapters.keys().isdisjoint(layer.adapter_sources):
+        return LoraAdapter(torch.zeros_like(layer.adapter_down), torch.zeros_like(layer.adapter_up))
+    return stack_adapters([adapters[name] for name in layer.adapter_sources])
 
 
 def _adapted_layers(model: Any) -> list[Any]:
@@ -56,7 +69,7 @@ def _adapted_layers(model: Any) -> list[Any]:
 # As an operator, it is opaque to torch.compile, which might split its addmm into a rounded product and a sum.
 @torch.library.custom_op("minrl::adapted_linear", mutates_args=())
 def _adapted_linear(x: Tensor, weight: Tensor, bias: Tensor | None, down: Tensor, up: Tensor) -> Tensor:
-    return linear_with_adapter(x, weight, bias, LoraAdapter(down, up))
+    return linear_with_adapter(x, weight, bias, LoraAdapter(down, up), in_place=x.is_cuda)
 
 
 @_adapted_linear.register_fake

@@ -45,7 +45,7 @@ from minrl.trainer.sampling.vllm_limits import (
 )
 from minrl.trainer.sampling.vllm_stopping import generate_until_stop
 from minrl.trainer.sampling.vllm_weights import CHECKED_MODEL_TYPES, WeightFingerprint
-from minrl.trainer.sampling.vllm_workarounds import protect_transformers_classes, reset_expert_kernels
+from minrl.trainer.sampling.vllm_workarounds import protect_transformers_classes, release_weights, reset_expert_kernels
 
 if TYPE_CHECKING:
     from vllm import SamplingParams
@@ -53,6 +53,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 SLEEP_TAGS = ("weights", "kv_cache")  # what sleep mode removes from the GPU, by the names for wake_up
+SECOND_SLEEPING_ENGINE = "one instance per process"  # in vLLM's error
 # Defaults of the CPU build, written out because the size of the cache depends on them: responses that are sampled at
 # once, and prompt tokens that are processed at once.
 MAX_NUM_SEQS = 256
@@ -220,12 +221,13 @@ class VllmSampler:
             self._llm.collective_rpc(
                 "reload_weights", kwargs={"weights_iterator": self._guest.iter_with_trainer_groups(base_weights)}
             )
+            differing = self._llm.apply_model(fingerprint.find_mismatched_weights)[0] if self._checks_weights else []
             if self._adaptable:
-                from minrl.trainer.sampling.vllm_adapters import set_adapters
+                from minrl.trainer.sampling.vllm_adapters import find_mismatched_adapters, set_adapters
 
                 self._llm.apply_model(partial(set_adapters, adapters=adapters))
+                differing += self._llm.apply_model(partial(find_mismatched_adapters, adapters=adapters))[0]
             self._llm.reset_prefix_cache()
-            differing = self._llm.apply_model(fingerprint.find_mismatched_weights)[0] if self._checks_weights else []
         if differing:
             raise SyncError(
                 f"after a copy, vLLM has other weights than the trained policy: {join_truncated(differing, 3)}"
@@ -263,6 +265,7 @@ class VllmSampler:
         with self._guest():
             with suppress(RuntimeError):  # after lack of memory, which is the error to report
                 self._wake(*SLEEP_TAGS)  # CUDA's allocator would release sleeping memory a second time
+                self._llm.apply_model(release_weights)
             self._llm.llm_engine.engine_core.shutdown()
             del self._llm
             cleanup_dist_env_and_memory()  # older versions do not do this at shutdown
@@ -326,6 +329,12 @@ def _start_vllm_engine(options: dict[str, Any], on_cpu: bool) -> Any:
     """Starts the engine. Errors of vLLM become a one-line `ConfigError`."""
     try:
         return import_vllm_class()(**options)
+    except AssertionError as error:
+        if SECOND_SLEEPING_ENGINE not in str(error):
+            raise
+        raise ConfigError(
+            "vLLM's sleep mode allows only one model in a process: restart Python, or set rollout.sleep=false"
+        ) from error
     except ValueError as error:
         reason = " ".join(str(error).split())
         setting = "rollout.max_tokens_in_flight" if on_cpu else "rollout.gpu_memory_utilization"

@@ -1,4 +1,4 @@
-"""Works around vLLM for families beyond Llama and Qwen. `tests/trainer/sampling/test_vllm_families.py` needs both."""
+"""Works around vLLM. `test_vllm_families.py` and `test_adapters.py` in tests/trainer/sampling need these."""
 
 from __future__ import annotations
 
@@ -22,3 +22,21 @@ def reset_expert_kernels(model: Any) -> None:
         method = getattr(layer, "quant_method", None)
         if method is not None and hasattr(method, "moe_kernel"):
             method.moe_kernel = None
+
+
+def release_weights(model: Any) -> None:
+    """Frees the weights and adapters of a model that is no longer used.
+
+    After a copy of weights, vLLM's table for reloading keeps the layers alive. Compiled code may keep them, too, so the
+    tensors are emptied. Buffers stay, because vLLM shares the rotary embedding between models.
+    """
+    from vllm.model_executor.model_loader.reload.layerwise import LAYERWISE_INFO  # only inside `VllmIsolation`
+
+    for layer in model.modules():
+        weights = list(layer.parameters(recurse=False))
+        if weights:
+            LAYERWISE_INFO.pop(layer, None)
+        if hasattr(layer, "adapter_sources"):
+            weights += [layer.adapter_down, layer.adapter_up]
+        for weight in weights:
+            weight.data = weight.data.new_empty(0)

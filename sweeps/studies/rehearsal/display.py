@@ -52,6 +52,9 @@ def _format_measurement_rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]
     trained = measured["longest_trained_tokens"]
     sampled = measured["longest_sampled_tokens"]
     yield "longest sequence", f"{trained:,.0f} tokens in an update, {sampled:,.0f} in the sampler"
+    if "adapter_logprob_difference" in measured:
+        difference, effect = measured["adapter_logprob_difference"], measured["adapter_logprob_effect"]
+        yield "adapter in vLLM", f"differs by {difference:.1g} nats a token; a lost one would differ by {effect:.2g}"
     if "float32_logprob_difference" in measured:
         yield "plain float32", f"differs by {measured['float32_logprob_difference']:.1g} nats a token"
     if "float32_direction_difference" in measured:

@@ -77,7 +77,7 @@ class _StageProcess:
                 stdin=subprocess.PIPE,  # for the job: the address of MLflow may hold a password
                 stdout=output,
                 stderr=output,
-                env={**os.environ, "WANDB_MODE": "offline", "PYTHONUNBUFFERED": "1"},
+                env={"VLLM_LOGGING_LEVEL": "INFO", **os.environ, "WANDB_MODE": "offline", "PYTHONUNBUFFERED": "1"},
                 start_new_session=True,
             )
             try:

@@ -1,18 +1,30 @@
 """Each sampler applies a LoRA adapter in bfloat16, both from the engine and from a saved policy."""
 
+import gc
+import shutil
+import weakref
 from contextlib import closing
+from dataclasses import replace
 from importlib.util import find_spec
 
 import pytest
 import torch
 
+from minrl.core.errors import ConfigError, SyncError
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.evaluation.evaluated_model import resolve_evaluated_model
+from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
+from minrl.trainer.models.adapter_weights import LoraAdapter, linear_with_adapter
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.lora import load_training_models, trainable_parameters
 from minrl.trainer.models.saving import copy_base_model_files
 from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling.build import build_sampler, build_saved_model_sampler
+from minrl.trainer.sampling.weight_reloading import WeightReloadingSampler
+from minrl.trainer.trial.rehearsal.adapter_check import AdapterComparison, compare_large_adapter
+from minrl.trainer.trial.rehearsal.job import RehearsalError
+from tests.simulated_gpu import break_adapters, discard_tensors
 
 CPU = torch.device("cpu")
 SETTINGS = ("model.num_layers=1", "model.num_heads=2", "model.lora_rank=3", "engine.dtype=bfloat16")
@@ -20,13 +32,13 @@ PROBLEMS = [Problem(f"p{i}", f"{i}+{7 * i}=", "", "set", "level") for i in range
 NEEDS_VLLM = [pytest.mark.vllm, pytest.mark.skipif(find_spec("vllm") is None, reason="vLLM is not installed")]
 
 
-def adapted_engine(config, base):
+def adapted_engine(config, base, size=0.02):
     build_model(config.model, build_character_tokenizer(), seed=1).save_pretrained(base)
     build_character_tokenizer().save_pretrained(base)
     policy, _ = load_training_models(base, torch.bfloat16, config, CPU)
     noise = torch.Generator().manual_seed(0)
     for parameter in trainable_parameters(policy).values():
-        parameter.data += 0.02 * torch.randn(parameter.shape, generator=noise)
+        parameter.data += size * torch.randn(parameter.shape, generator=noise)
     return TorchEngine(policy, None, config.engine, config.optim, config.rollout.max_response_length, CPU)
 
 
@@ -66,3 +78,85 @@ def test_adapters_that_vllm_cannot_apply_are_merged_with_one_warning(sampler, tm
         generator.load_weights(engine.weights())
         assert distance(engine, sample(generator)) < distance(engine, untrained) / 20
     assert caplog.text.count("rollout=transformers") == 1
+
+
+@pytest.mark.parametrize("dtype", ["bfloat16", "float32"])
+@pytest.mark.parametrize("sampler", ["native", "transformers", pytest.param("vllm", marks=NEEDS_VLLM)])
+def test_one_sampler_evaluates_adapters_and_their_base_like_merged_models(sampler, dtype, tmp_path):
+    base, sizes = tmp_path / "base", {"first": 0.02, "second": 0.04, "untrained": 0.0}
+    config = compose(["model.num_heads=2", f"engine.dtype={dtype}", f"rollout={sampler}"])
+    for name, size in sizes.items():
+        adapted_engine(compose(SETTINGS), base, size).save_policy(tmp_path / name, False)
+    adapted_engine(compose(SETTINGS), base, sizes["second"]).save_policy(tmp_path / "merged")
+    copy_base_model_files(base, tmp_path / "merged")
+    models = {
+        name: resolve_evaluated_model(str(tmp_path / name), tmp_path)
+        for name in ("untrained", "first", "base", "second", "merged")
+    }
+    assert len({model.identity for model in models.values()}) == len(models)
+    used, texts = {}, {}
+    with closing(PolicySamplerCache()) as samplers:
+        for name, model in models.items():
+            used[name] = samplers.load_policy(model, config, prompt_tokens=8)
+            texts[name] = [rollout.response for rollout in sample(used[name])]
+    assert used["first"] is used["base"] is used["second"] is not used["merged"]
+    assert texts["base"] != texts["first"] != texts["second"] == texts["merged"]
+    if dtype == "bfloat16":  # in float32, only the adapters' base is rounded
+        assert texts["base"] == texts["untrained"]
+    shutil.rmtree(base)
+    with pytest.raises(ConfigError, match=str(base)):
+        resolve_evaluated_model(str(tmp_path / "first"), tmp_path)
+
+
+@pytest.mark.parametrize("sampler", [pytest.param("vllm", marks=NEEDS_VLLM)])
+def test_vllm_reads_adapters_back_and_frees_its_layers(sampler, tmp_path, monkeypatch):
+    config = compose([*SETTINGS, f"rollout={sampler}"])
+    engine = adapted_engine(config, tmp_path)
+    with closing(build_sampler(config, tmp_path, None, CPU, prompt_tokens=8)) as generator:
+        monkeypatch.setattr("minrl.trainer.sampling.vllm_adapters.set_adapters", lambda model, adapters: None)
+        with pytest.raises(SyncError, match="q_proj"):
+            generator.load_weights(engine.weights())
+        monkeypatch.undo()
+        generator.load_weights(engine.weights())
+        sample(generator)
+        [layer] = generator._llm.apply_model(lambda model: weakref.ref(model.model.layers[0].self_attn.qkv_proj))
+        [kept] = generator._llm.apply_model(lambda model: model.model.layers[0].mlp.down_proj)  # as compiled code may
+    gc.collect()
+    assert layer() is None
+    assert kept.weight.numel() == kept.adapter_up.numel() == 0
+
+
+@pytest.mark.parametrize("fault", [pytest.param(fault, marks=NEEDS_VLLM) for fault in ("zeroed", "stale")])
+def test_the_rehearsal_finds_a_wrong_adapter_in_vllm_after_a_sleep(fault, tmp_path, monkeypatch):
+    config = compose([*SETTINGS, "rollout=vllm"])
+    engine = adapted_engine(config, tmp_path, size=1e-4)
+    with closing(build_sampler(config, tmp_path, None, CPU, prompt_tokens=8)) as generator:
+        llm = generator._llm
+        generator._config = replace(config.rollout, sleep=True)
+        llm.sleep = lambda level: llm.apply_model(lambda model: discard_tensors(model.model.layers[0].mlp))
+        llm.wake_up = lambda tags: None
+        sleeping = WeightReloadingSampler(generator, engine.weights)
+        before = sample(sleeping)
+        [sound] = compare_large_adapter(engine, sleeping, config, before[0].prompt_ids)
+        assert sample(sleeping) == before
+        break_adapters(fault, monkeypatch)
+        [broken] = compare_large_adapter(engine, sleeping, config, before[0].prompt_ids)
+    print(sound, broken)
+    sound.check()
+    assert sound.is_conclusive
+    with pytest.raises(RehearsalError):
+        broken.check()
+
+
+def test_an_adapter_that_rounding_hides_is_not_checked():
+    hidden = AdapterComparison(difference=0.05, effect=0.06, rounding=0.04)
+    hidden.check()
+    assert not hidden.is_conclusive
+    with pytest.raises(RehearsalError):
+        replace(hidden, difference=float("nan")).check()
+
+
+def test_adding_in_place_gives_the_same_output():
+    x, weight, down, up = torch.randn(4, 8, 8, generator=torch.Generator().manual_seed(0))
+    arguments = (x, weight, weight[0], LoraAdapter(down, up))
+    assert torch.equal(linear_with_adapter(*arguments, in_place=True), linear_with_adapter(*arguments))

@@ -21,7 +21,7 @@ from minrl.trainer.trial.rehearsal.probe import EngineProbeResult, recompute_gra
 from minrl.trainer.trial.rehearsal.probe_batch import GROUP_SIZE
 
 FLOAT32_LOGPROB_LIMIT = 1e-3  # mean difference in nats
-LOGPROB_ROUNDING_FACTOR = 4.0  # what bfloat16 adds to that limit, in multiples of the plain model's rounding error
+LOGPROB_ROUNDING_FACTOR = 4.0  # what rounding adds to that limit, in multiples of the plain model's rounding error
 ROUNDING_GRIDS = (1.0, 1.19, 1.41, 1.68)
 WIDE_LIMIT = 0.5  # a limit from here on lets gross errors pass
 
@@ -85,34 +85,45 @@ def compare_with_float32(probe: EngineProbeResult, policy: Path, base: Path, con
         plain = Float32Model(load_float32_model(folder), config).score(probe.batch.rollouts[:GROUP_SIZE])
         return _mean_abs_difference(plain, logprobs[:GROUP_SIZE])
 
+    def load_plain_model() -> Float32Model:
+        model = load_float32_model(base, policy / ADAPTER_DIR) if probe.adapter else load_float32_model(policy)
+        for name, weight in probe.adapter.items():
+            model.get_parameter(name).data.copy_(weight)
+        return Float32Model(model, config)
+
     differences = [compare_first_group(base, probe.scores.ref_logprobs)]
     if probe.adapter and (policy / "config.json").is_file():
         differences.append(compare_first_group(policy, probe.saved_logprobs))
-    model = load_float32_model(base, policy / ADAPTER_DIR) if probe.adapter else load_float32_model(policy)
-    for name, weight in probe.adapter.items():
-        model.get_parameter(name).data.copy_(weight)
-    plain = Float32Model(model, config)
+    plain = load_plain_model()
     logprobs, exact = plain.forward_backward(probe.batch)
     differences.append(_mean_abs_difference(logprobs, probe.scores.logprobs))
     difference = torch.tensor(differences).max().item()  # Python's max would drop a NaN
-    if get_compute_dtype(config.engine, pick_device(config)) is torch.float32:
-        return Float32Comparison(difference, FLOAT32_LOGPROB_LIMIT, compare_gradients(probe.gradient, exact, []))
-    rounded: list[GradientSketch] = []
-    for grid in ROUNDING_GRIDS:  # one rounding error can be small by chance, so a failure needs several
-        with plain.rounding_to_bfloat16(grid):
-            rounded_logprobs, gradient = plain.forward_backward(probe.batch)
-        rounded.append(gradient)
-        limit = FLOAT32_LOGPROB_LIMIT + LOGPROB_ROUNDING_FACTOR * _mean_abs_difference(logprobs, rounded_logprobs)
-        comparison = Float32Comparison(difference, limit, compare_gradients(probe.gradient, exact, rounded))
-        if len(rounded) == 1 and comparison.worst.share_of_limit <= 1:
-            break
+
+    def compare_within_rounding(model: Float32Model, computed: GradientSketch, dtype: torch.dtype) -> Float32Comparison:
+        rounded: list[GradientSketch] = []
+        # One rounding error can be small by chance, so a failure needs several. In float32, a grid of 1 has none.
+        for grid in ROUNDING_GRIDS[1:] if dtype is torch.float32 else ROUNDING_GRIDS:
+            with model.rounding_to(dtype, grid):
+                rounded_logprobs, gradient = model.forward_backward(probe.batch)
+            rounded.append(gradient)
+            limit = FLOAT32_LOGPROB_LIMIT + LOGPROB_ROUNDING_FACTOR * _mean_abs_difference(logprobs, rounded_logprobs)
+            result = Float32Comparison(difference, limit, compare_gradients(computed, exact, rounded))
+            if len(rounded) == 1 and result.worst.share_of_limit <= 1:
+                break
+        return result
+
+    compute_dtype = get_compute_dtype(config.engine, pick_device(config))
+    comparison = compare_within_rounding(plain, probe.gradient, compute_dtype)
+    if compute_dtype is torch.float32:
+        return comparison
     device = pick_device(config) if plain.device == "cuda" else torch.device("cpu")
-    del plain, model
+    del plain
     gc.collect()
     repeated = recompute_gradient_in_float32(probe, base if probe.adapter else policy, config, device)
+    gc.collect()
     precise = [
         replace(deviation, aspect=f"{deviation.aspect} in float32")
-        for deviation in compare_gradients(repeated, exact, [])
+        for deviation in compare_within_rounding(load_plain_model(), repeated, torch.float32).deviations
     ]
     return replace(comparison, deviations=[*comparison.deviations, *precise])
 

@@ -62,17 +62,17 @@ class Float32Model:
         return scored, gradient
 
     @contextmanager
-    def rounding_to_bfloat16(self, grid: float) -> Iterator[None]:
+    def rounding_to(self, dtype: torch.dtype, grid: float) -> Iterator[None]:
         """Rounds each module's output and its gradient within the block. The weights are rounded for good.
 
         Values are multiplied by `grid` while they are rounded, so each grid gives other errors of the same size.
         It uses no bfloat16 kernel. A faulty one would otherwise widen the limits that should find it.
         """
         for parameter in self._model.parameters():
-            parameter.data = parameter.data.bfloat16().float()
+            parameter.data = parameter.data.to(dtype).float()
         with ExitStack() as hooks:
             for module in self._model.modules():
-                hook = module.register_forward_hook(lambda _module, _inputs, output: _round_output(output, grid))
+                hook = module.register_forward_hook(lambda _module, _inputs, output: _round_output(output, dtype, grid))
                 hooks.enter_context(hook)
             yield
 
@@ -114,9 +114,9 @@ def _token_losses(batch: ProbeBatch, row: int, logprobs: Tensor, entropies: Tens
     return algorithm.kl_loss_coef * kl - algorithm.entropy_coeff * entropies - gain
 
 
-def _round_output(output: object, grid: float) -> object:
+def _round_output(output: object, dtype: torch.dtype, grid: float) -> object:
     if type(output) is tuple:
-        return tuple(_round_output(part, grid) for part in output)
+        return tuple(_round_output(part, dtype, grid) for part in output)
     if isinstance(output, Tensor) and output.dtype is torch.float32:
-        return (output * grid).bfloat16().float() / grid
+        return (output * grid).to(dtype).float() / grid
     return output

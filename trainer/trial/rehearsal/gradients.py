@@ -1,6 +1,6 @@
 """Compares two gradients in direction and size: as a whole, for each kind of parameter, and for each parameter.
 
-The error of bfloat16 depends on the model and on the parameter. So its limits are multiples of the error that rounding
+The rounding error depends on the model and on the parameter. So its limits are multiples of the error that rounding
 causes in the plain model, on the same batch. `benchmarks/gradient_errors.py` measures how much of them is used.
 """
 
@@ -20,7 +20,7 @@ NEGLIGIBLE_NORM_SHARE = (
     1e-4  # of the whole gradient's norm. Some gradients are zero in theory, such as that of a bias of keys
 )
 FLOAT32_LIMIT = 0.005
-# What bfloat16 adds to that limit, in multiples of the plain model's rounding error.
+# What rounding adds to that limit, in multiples of the plain model's rounding error.
 DIRECTION_FACTOR = 4.0
 # Rounding changes the size less, the more parameters are taken together.
 SIZE_FACTOR_OF_ALL, SIZE_FACTOR_OF_KIND, SIZE_FACTOR_OF_PARAMETER = 1.25, 2.0, 3.0
@@ -72,8 +72,7 @@ def compare_gradients(
 ) -> list[GradientDeviation]:
     """The deviations of the engine's gradient from the exact one, each with its limit.
 
-    `rounded` are gradients of the float32 model with bfloat16's rounding. It is empty if the engine computes in
-    float32.
+    `rounded` are gradients of the float32 model with further rounding, in the engine's precision.
     """
     groups = _group_parameters(exact.sketches)
     rounding = {label: _root_mean_square_error(rounded, exact, names) for label, names in groups.items()}

@@ -58,7 +58,7 @@ def probe_engine(engine: ProbedEngine, config: TrialConfig, batch: ProbeBatch) -
     It changes the optimizer's moments, but no weights. `config.engine` must be the engine's own object.
     """
     saved_logprobs = engine.score(batch.rollouts[:GROUP_SIZE]).logprobs
-    with _use_large_adapter(engine, config) as adapter, _use_small_micro_batches(engine, config, batch):
+    with use_large_adapter(engine, config) as adapter, _use_small_micro_batches(engine, config, batch):
         scores = engine.score(batch.rollouts)
         shifted = _shift_scores(scores, batch)
         if config.algorithm.baseline is Baseline.critic or config.optim.optimizer not in BUILT_IN_OPTIMIZERS:
@@ -135,7 +135,7 @@ def _capture_update_gradient(engine: ProbedEngine, batch: ProbeBatch, scores: Sc
 
 
 @contextmanager
-def _use_large_adapter(engine: ProbedEngine, config: TrialConfig) -> Iterator[dict[str, Tensor]]:
+def use_large_adapter(engine: ProbedEngine, config: TrialConfig) -> Iterator[dict[str, Tensor]]:
     """Gives LoRA a random B within the block. After two steps, B is so small that errors in its terms would hide."""
     if not config.model.lora_rank:
         yield {}

@@ -25,6 +25,7 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError, DivergedError, MachineError
 from minrl.core.values import join_truncated
 from minrl.trainer.config import is_pretrained
+from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.device import runs_on_gpu
 from minrl.trainer.custom_code.isolation import reset_custom_modules
 from minrl.trainer.custom_code.loading import add_code_folders_to_sys_path
@@ -41,6 +42,7 @@ from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial import memory
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.determinism_check import weights_digest
+from minrl.trainer.trial.rehearsal.adapter_check import compare_large_adapter
 from minrl.trainer.trial.rehearsal.edge_cases import EdgeCaseRunner, with_small_batch
 from minrl.trainer.trial.rehearsal.fake_samplers import force_mixed_verdicts
 from minrl.trainer.trial.rehearsal.float32_check import compare_with_float32
@@ -112,6 +114,9 @@ def run_resume_stage(job: RehearsalJob, events: RehearsalEventWriter) -> None:
             samples = [rollout for group in parts.generator.sample(problems, 2, 0) for rollout in group]
             close_episodes(rollout.episode for rollout in samples)
             _write_probe(job, parts, samples)
+        if job.config.model.lora_rank and job.config.rollout.backend is GeneratorBackend.vllm:
+            with events.check("vLLM samples with a new, large adapter"):
+                _check_sampler_adapter(parts, samples[0].prompt_ids, events)
         with events.check("update on the longest sequences"):
             edge_cases = EdgeCaseRunner(job, parts, _base_model_path(job), samples, events)
             edge_cases.update_on_longest()
@@ -231,6 +236,19 @@ def _write_probe(job: RehearsalJob, parts: TrialComponents, samples: Sequence[Ro
     batch = build_probe_batch(samples, parts.generator.rules.eos_ids[0], config)
     probe = probe_engine(cast("ProbedEngine", parts.engine), parts.config, batch)
     (job.folder / PROBE_FILE).write_bytes(pickle.dumps(probe))
+
+
+def _check_sampler_adapter(parts: TrialComponents, prompt: tuple[int, ...], events: RehearsalEventWriter) -> None:
+    assert isinstance(parts.generator, EpisodeSampler)
+    ranks = compare_large_adapter(cast("ProbedEngine", parts.engine), parts.generator.generator, parts.config, prompt)
+    events.send_measurements(
+        adapter_logprob_difference=max(rank.difference for rank in ranks),
+        adapter_logprob_effect=min(rank.effect for rank in ranks),
+    )
+    for rank in ranks:
+        rank.check()
+    if not all(rank.is_conclusive for rank in ranks):
+        events.send("not_checked", "whether vLLM uses the adapter, because rounding hides its effect on this model")
 
 
 def _report_uncalled_tools(parts: TrialComponents, called: set[str], events: RehearsalEventWriter) -> None:

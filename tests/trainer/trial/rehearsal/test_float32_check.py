@@ -11,7 +11,7 @@ from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines import forward_backward
 from minrl.trainer.models import lora, tree_attention
-from minrl.trainer.models.build import build_character_tokenizer, build_model
+from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.build import _build_torch_engine
 from minrl.trainer.trial.rehearsal.float32_check import compare_with_float32
@@ -64,6 +64,22 @@ def test_a_sound_engine_passes(base, tmp_path, settings):
     comparison.check()
     assert not comparison.list_unchecked()
     assert config.engine == before
+
+
+def test_the_limit_of_float32_follows_its_rounding_error(base, tmp_path):
+    """Large biases give attention logits in the tens of thousands, as in Qwen's first layer."""
+    model = load_policy(base, torch.float32)
+    attention, noise = model.model.layers[0].self_attn, torch.Generator().manual_seed(0)
+    for layer in (attention.q_proj, attention.k_proj):
+        layer.bias.data = 300 * torch.randn(layer.bias.shape, generator=noise)
+    model.save_pretrained(tmp_path / "sensitive")
+    limits = []
+    for folder in (base, tmp_path / "sensitive"):
+        comparison = compare(*build_engine(folder, "engine.dtype=float32"), folder, tmp_path / "saved" / folder.name)
+        comparison.check()
+        print(comparison.worst, max(d.error for d in comparison.deviations))
+        limits.append(max(deviation.limit for deviation in comparison.deviations))
+    assert limits[0] < 0.0055 < limits[1]
 
 
 def wrap(patch, owner, name, wrapper):
