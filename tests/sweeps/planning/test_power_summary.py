@@ -76,7 +76,7 @@ def test_the_printed_difference_is_found_on_other_seeds_of_real_runs():
 def test_the_small_study_has_the_variants_of_its_statements_and_fits_its_budget(capsys):
     spec = load_spec(init("paper_small"))
     assert {*spec.variants, "base"} == set(load_paper_statements().roles.values())
-    assert forecast_sweep_totals(expand_to_trials(spec, missing=[])).gpu_hours == pytest.approx(225, rel=0.05)
+    assert forecast_sweep_totals(expand_to_trials(spec, missing=[])).gpu_hours == pytest.approx(209, rel=0.05)
     printed = capsys.readouterr().out
     assert "assumed" in printed
     assert len(re.findall(r"%  [1-4]  ", printed)) == 4

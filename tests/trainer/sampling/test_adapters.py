@@ -141,7 +141,6 @@ def test_the_rehearsal_finds_a_wrong_adapter_in_vllm_after_a_sleep(fault, tmp_pa
         assert sample(sleeping) == before
         break_adapters(fault, monkeypatch)
         [broken] = compare_large_adapter(engine, sleeping, config, before[0].prompt_ids)
-    print(sound, broken)
     sound.check()
     assert sound.is_conclusive
     with pytest.raises(RehearsalError):

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 import torch
 from torch import Tensor
+from torch.nn.attention import SDPBackend, sdpa_kernel
 from torch.optim.optimizer import register_optimizer_step_pre_hook
 from transformers import PreTrainedModel
 
@@ -90,8 +91,10 @@ def recompute_gradient_in_float32(
     settings.micro_batch_tokens = _choose_token_budget(policy, config, batch)
     settings.logit_chunk_tokens = LOGIT_CHUNK_TOKENS
     passes = MicroBatchRunner(settings, rollout.max_response_length, device, temperature=rollout.temperature)
-    _, scores = passes.score(policy, None, batch.rollouts, Scoring.policy)
-    passes.forward_backward(policy, batch.mini, _shift_scores(scores, batch), batch.algorithm, Tensor.backward)
+    # With attention logits as large as Qwen's, a fused kernel's gradient is inexact even in float32.
+    with sdpa_kernel(SDPBackend.MATH):
+        _, scores = passes.score(policy, None, batch.rollouts, Scoring.policy)
+        passes.forward_backward(policy, batch.mini, _shift_scores(scores, batch), batch.algorithm, Tensor.backward)
     return sketch_gradient((name, parameter.grad) for name, parameter in trainable_parameters(policy).items())
 
 

@@ -69,16 +69,15 @@ def test_a_sound_engine_passes(base, tmp_path, settings):
 def test_the_limit_of_float32_follows_its_rounding_error(base, tmp_path):
     """Large biases give attention logits in the tens of thousands, as in Qwen's first layer."""
     model = load_policy(base, torch.float32)
-    attention, noise = model.model.layers[0].self_attn, torch.Generator().manual_seed(0)
+    attention = model.model.layers[0].self_attn
     for layer in (attention.q_proj, attention.k_proj):
-        layer.bias.data = 300 * torch.randn(layer.bias.shape, generator=noise)
+        layer.bias.data[15::32] = 370  # at the lowest rotary frequency
     model.save_pretrained(tmp_path / "sensitive")
     limits = []
     for folder in (base, tmp_path / "sensitive"):
-        comparison = compare(*build_engine(folder, "engine.dtype=float32"), folder, tmp_path / "saved" / folder.name)
+        comparison = compare(*build_engine(folder, LORA), folder, tmp_path / "saved" / folder.name)
         comparison.check()
-        print(comparison.worst, max(d.error for d in comparison.deviations))
-        limits.append(max(deviation.limit for deviation in comparison.deviations))
+        limits.append(max(deviation.limit for deviation in comparison.deviations if "float32" in deviation.aspect))
     assert limits[0] < 0.0055 < limits[1]
 
 
