@@ -57,6 +57,7 @@ WITHOUT_EFFECT = {
     *(f"model.sft.{name}" for name in vars(SftRecipe())),  # of a given model alone
     *("evaluation.final_k", "evaluation.final_problems", "evaluation.average_power"),  # after training
     "task.group_lookalikes",
+    "evaluation.last_weights_k",
     *("task.clean", "task.clean_version", "task.data"),  # they count through the data that they give
     *("task.concurrency", "task.timeout_s", "task.retries", "task.hang_timeout_s", "task.threshold_confirmed"),
     *("program.resume", "program.metrics", "program.folder", "program.evaluate"),

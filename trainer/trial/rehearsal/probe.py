@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 import torch
 from torch import Tensor
+from torch.nn.attention import SDPBackend, sdpa_kernel
 from torch.optim.optimizer import register_optimizer_step_pre_hook
 from transformers import PreTrainedModel
 
@@ -58,7 +59,7 @@ def probe_engine(engine: ProbedEngine, config: TrialConfig, batch: ProbeBatch) -
     It changes the optimizer's moments, but no weights. `config.engine` must be the engine's own object.
     """
     saved_logprobs = engine.score(batch.rollouts[:GROUP_SIZE]).logprobs
-    with _use_large_adapter(engine, config) as adapter, _use_small_micro_batches(engine, config, batch):
+    with use_large_adapter(engine, config) as adapter, _use_small_micro_batches(engine, config, batch):
         scores = engine.score(batch.rollouts)
         shifted = _shift_scores(scores, batch)
         if config.algorithm.baseline is Baseline.critic or config.optim.optimizer not in BUILT_IN_OPTIMIZERS:
@@ -90,8 +91,10 @@ def recompute_gradient_in_float32(
     settings.micro_batch_tokens = _choose_token_budget(policy, config, batch)
     settings.logit_chunk_tokens = LOGIT_CHUNK_TOKENS
     passes = MicroBatchRunner(settings, rollout.max_response_length, device, temperature=rollout.temperature)
-    _, scores = passes.score(policy, None, batch.rollouts, Scoring.policy)
-    passes.forward_backward(policy, batch.mini, _shift_scores(scores, batch), batch.algorithm, Tensor.backward)
+    # With attention logits as large as Qwen's, a fused kernel's gradient is inexact even in float32.
+    with sdpa_kernel(SDPBackend.MATH):
+        _, scores = passes.score(policy, None, batch.rollouts, Scoring.policy)
+        passes.forward_backward(policy, batch.mini, _shift_scores(scores, batch), batch.algorithm, Tensor.backward)
     return sketch_gradient((name, parameter.grad) for name, parameter in trainable_parameters(policy).items())
 
 
@@ -135,7 +138,7 @@ def _capture_update_gradient(engine: ProbedEngine, batch: ProbeBatch, scores: Sc
 
 
 @contextmanager
-def _use_large_adapter(engine: ProbedEngine, config: TrialConfig) -> Iterator[dict[str, Tensor]]:
+def use_large_adapter(engine: ProbedEngine, config: TrialConfig) -> Iterator[dict[str, Tensor]]:
     """Gives LoRA a random B within the block. After two steps, B is so small that errors in its terms would hide."""
     if not config.model.lora_rank:
         yield {}
