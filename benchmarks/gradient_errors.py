@@ -38,15 +38,15 @@ def compare_batches(config: TrialConfig, base: Path, batches: int) -> Iterator[F
     """
     components = build_components(config, base, LocalLauncher())
     try:
-        assert isinstance(components.generator, EpisodeSampler)
-        components.generator.load_weights(components.engine.weights())
+        assert isinstance(components.sampler, EpisodeSampler)
+        components.sampler.load_weights(components.engine.weights())
         problems = [problem for number in range(batches) for problem in components.order.batch(number + 1)[:2]]
-        groups = components.generator.sample(problems, 2, config.seed)
+        groups = components.sampler.sample(problems, 2, config.seed)
         with tempfile.TemporaryDirectory() as policy:
             components.engine.save_policy(Path(policy), merged=False)
             for number in range(batches):
                 sampled = [*groups[2 * number], *groups[2 * number + 1]]
-                batch = build_probe_batch(sampled, components.generator.rules.eos_ids[0], config, config.seed + number)
+                batch = build_probe_batch(sampled, components.sampler.rules.eos_ids[0], config, config.seed + number)
                 probe = probe_engine(cast("ProbedEngine", components.engine), config, batch)
                 yield compare_with_float32(probe, Path(policy), base, config)
     finally:

@@ -73,7 +73,7 @@ def train_toy_model(base: Path, *overrides: str) -> TrialComponents:
 
 def evaluate_accuracy_and_kl(components: TrialComponents) -> tuple[float, float]:
     """Held-out accuracy in points, and the KL in thousandths of a nat per token. k3 has less noise than k1."""
-    sampled = components.generator.sample(components.task.heldout()[:PROBLEMS], RESPONSES, components.config.seed)
+    sampled = components.sampler.sample(components.task.heldout()[:PROBLEMS], RESPONSES, components.config.seed)
     correct = sum(group.num_correct for group in grade_rollouts(components.task, sampled, components.config.task))
     scores = components.engine.score([rollout for group in sampled for rollout in group])
     log_ratio = torch.cat(list(scores.ref_logprobs)) - torch.cat(list(scores.logprobs))

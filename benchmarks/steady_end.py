@@ -84,7 +84,7 @@ def evaluate_accuracy(components: TrialComponents, number: int) -> tuple[float, 
     for start in range(0, len(problems), MIN_PROBLEMS_PER_CALL):
         groups = grade_rollouts(
             components.task,
-            components.generator.sample(problems[start : start + MIN_PROBLEMS_PER_CALL], k, seed),
+            components.sampler.sample(problems[start : start + MIN_PROBLEMS_PER_CALL], k, seed),
             config.task,
         )
         rows += [[verdict.value == "correct" for verdict in group.verdicts] for group in groups]

@@ -51,10 +51,10 @@ def train_step(
         default_step(Step(components, tracker))
     else:
         _run_custom_step(components, tracker)
-    clock = tracker.collector.clock
-    clock.seconds["method"] = max(0.0, time.perf_counter() - start - clock.total)  # all that no other phase has counted
+    timer = tracker.collector.timer
+    timer.seconds["method"] = max(0.0, time.perf_counter() - start - timer.total)  # all that no other phase has counted
     if after is not None:
-        with clock("update"):
+        with timer("update"):
             after()
     return end_step(tracker, progress)
 
@@ -68,42 +68,42 @@ def begin_step(
     last one are k - 1 steps old. Their log-probabilities stay those of the policy that sampled.
     """
     config = components.config
-    clock = PhaseTimer(on_phase)
+    timer = PhaseTimer(on_phase)
     if get_refresh_interval(config) == 1:
-        return StepTracker(components, RolloutCollector(step_number, components, progress, clock))
+        return StepTracker(components, RolloutCollector(step_number, components, progress, timer))
     if step_number not in components.ahead:
         components.ahead.clear()
         last_step = min(step_number + get_refresh_interval(config) - 1, config.trainer.steps)
         for upcoming_step in range(step_number, max(step_number, last_step) + 1):
-            upcoming = StepTracker(components, RolloutCollector(upcoming_step, components, progress, clock))
+            upcoming = StepTracker(components, RolloutCollector(upcoming_step, components, progress, timer))
             components.ahead[upcoming_step] = upcoming
             upcoming.ahead = upcoming.collector.sample_batch(config.rollout.n)
     tracker: StepTracker = components.ahead.pop(step_number)
-    tracker.collector.clock = clock
+    tracker.collector.timer = timer
     return tracker
 
 
 def end_step(tracker: StepTracker, progress: TrialProgress) -> dict[str, float]:
     """Gives the sampler the new weights, and returns the step's metrics."""
     collector = tracker.collector
-    clock = collector.clock
+    timer = collector.timer
     if tracker.checker:
         tracker.checker.end()
     collector.sync_sampler_weights()
-    with clock("update"):
+    with timer("update"):
         metrics = tracker.compute_metrics()
     progress.step = collector.number
     progress.generated_tokens += collector.tokens
     progress.trained_tokens += tracker.trained_tokens
-    progress.wall_time_s += clock.total
+    progress.wall_time_s += timer.total
     return {
         **metrics,
-        keys.PERF_TOKENS_PER_S: collector.tokens / clock.total,
+        keys.PERF_TOKENS_PER_S: collector.tokens / timer.total,
         keys.PERF_GENERATED_TOKENS: float(progress.generated_tokens),
         keys.PERF_TRAINED_TOKENS: float(progress.trained_tokens),
         keys.PERF_WALL_TIME: progress.wall_time_s,
-        **{keys.timing_key(phase): seconds for phase, seconds in clock.seconds.items()},
-        keys.timing_key("step"): clock.total,
+        **{keys.timing_key(phase): seconds for phase, seconds in timer.seconds.items()},
+        keys.timing_key("step"): timer.total,
     }
 
 

@@ -83,7 +83,7 @@ def _run_minrl_updates(work: StepWorkload) -> tuple[list[tuple[float, float]], l
     """The loss and gradient norm of each update, and the groups of step 1 that were used."""
     config = compose_workload_config(work, "grpo")
     components = build_components(config, Path(work.model), LocalLauncher())
-    groups = grade_rollouts(components.task, components.generator.sample(components.order.batch(1), work.n, seed=1))
+    groups = grade_rollouts(components.task, components.sampler.sample(components.order.batch(1), work.n, seed=1))
     [mini_batch] = split_into_mini_batches(groups, compute_advantages(groups, config.algorithm, 0), 1)
     scores = components.engine.score([rollout for group in groups for rollout in group.rollouts])
     update_metrics = [components.engine.update(mini_batch, scores, config.algorithm, work.lr) for _ in range(UPDATES)]

@@ -50,14 +50,16 @@ class OpenStep(CheckedStep):
         2
     """
 
-    def __init__(self, parts: TrialComponents) -> None:
+    def __init__(self, components: TrialComponents) -> None:
         self._progress = TrialProgress()
         self._warned: set[str] = set()
-        self._begin_next_step(parts)
+        self._begin_next_step(components)
 
-    def _begin_next_step(self, parts: TrialComponents) -> None:
+    def _begin_next_step(self, components: TrialComponents) -> None:
         vars(self).pop("rng", None)
-        super().__init__(parts, begin_step(self._progress.step + 1, parts, self._progress, lambda phase: None))
+        super().__init__(
+            components, begin_step(self._progress.step + 1, components, self._progress, lambda phase: None)
+        )
 
     def _mini_batches(self, *arguments: Any) -> tuple[list[MiniBatch], Scores]:
         batches, scores = super()._mini_batches(*arguments)
@@ -67,7 +69,7 @@ class OpenStep(CheckedStep):
         return batches, scores
 
     def _log_new_warnings(self, is_over: bool) -> None:
-        for line in self._parts.effects.warnings(is_over):
+        for line in self._components.effects.warnings(is_over):
             if line not in self._warned:
                 self._warned.add(line)
                 log.warning("warning: %s", line)
@@ -93,12 +95,12 @@ class OpenStep(CheckedStep):
         """
         metrics = end_step(self._tracker, self._progress)
         self._log_new_warnings(is_over=False)
-        self._begin_next_step(self._parts)
+        self._begin_next_step(self._components)
         return metrics
 
     def close(self) -> None:
         """Frees the models, and logs the remaining warnings about your method."""
-        close_components(self._parts)
+        close_components(self._components)
         self._checker.end()
         self._log_new_warnings(is_over=True)
 
@@ -160,6 +162,6 @@ def open_step(*settings: Settings, runs_dir: PathLike | None = None) -> OpenStep
     check_data_and_warn(config)
     with open_base_training_display(open_console()) as on_step:
         base = ensure_base_model(config, folder / ".bases", on_step)
-    parts = build_components(config, base, LocalLauncher())
-    parts.generator.load_weights(parts.engine.weights())
-    return OpenStep(parts)
+    components = build_components(config, base, LocalLauncher())
+    components.sampler.load_weights(components.engine.weights())
+    return OpenStep(components)

@@ -26,14 +26,14 @@ SharedContext = tuple[int, Sequence[EpisodeContext]]  # the index of a problem, 
 
 @dataclass(frozen=True)
 class EpisodeSampler:
-    """A `TrainingSampler` whose responses are whole episodes. Plain single-turn problems go to `generator` unchanged.
+    """A `TrainingSampler` whose responses are whole episodes. Plain single-turn problems go to `sampler` unchanged.
 
     Attributes:
         limit: A lower limit than `rollout.max_response_length`, for evaluations.
         max_turns: Replaces `task.max_turns`, for evaluations.
     """
 
-    generator: TrainingSampler
+    sampler: TrainingSampler
     rules: EpisodeRules
     limit: int | None = None
     max_turns: int | None = None
@@ -47,11 +47,11 @@ class EpisodeSampler:
     ) -> list[list[Rollout]]:
         """Like `TrainingSampler.sample`. The episodes stay open until `trainer.rewards.grading` has graded them."""
         if not problems or not self.needs_episodes(problems):
-            return self.generator.sample(problems, n, seed, sampling)
+            return self.sampler.sample(problems, n, seed, sampling)
         prompts = encode_prompts_within_limit(self.rules.tokenizer, self.rules.length_limits, problems)
         groups = [self._make_group(problem, prompt, n, seed) for problem, prompt in zip(problems, prompts, strict=True)]
         contexts = [context for group in groups for context in group]
-        with start_episodes(self.rules, contexts), keep_sampler_awake(self.generator):
+        with start_episodes(self.rules, contexts), keep_sampler_awake(self.sampler):
             if not any(context.episode.turns or context.episode.observation for context in contexts):
                 self._sample_turn(list(enumerate(groups)), seed, sampling)
             turn_number = 1
@@ -61,10 +61,10 @@ class EpisodeSampler:
             return [[context.to_rollout() for context in group] for group in groups]
 
     def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
-        self.generator.load_weights(weights)
+        self.sampler.load_weights(weights)
 
     def close(self) -> None:
-        self.generator.close()
+        self.sampler.close()
 
     def _make_group(self, problem: Problem, prompt: Sequence[int], n: int, seed: int) -> list[EpisodeContext]:
         limit = self.rules.length_limits.response_limit(len(prompt))
@@ -75,7 +75,7 @@ class EpisodeSampler:
         """Samples one turn of each episode, and answers it."""
         requests = [self._make_request(index, group[0]) for index, group in shared]
         contexts = [context for _, group in shared for context in group]
-        sampled = self.generator.sample(requests, len(contexts) // len(requests), seed, sampling)
+        sampled = self.sampler.sample(requests, len(contexts) // len(requests), seed, sampling)
         turns = [turn for group in sampled for turn in group]
         for context, turn in zip(contexts, turns, strict=True):
             context.append_turn(turn)

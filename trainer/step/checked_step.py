@@ -23,9 +23,9 @@ from minrl.trainer.step.step_metrics import StepTracker
 
 
 class CheckedStep(Step):
-    def __init__(self, parts: TrialComponents, tracker: StepTracker) -> None:
-        super().__init__(parts, tracker)
-        self._checker = tracker.checker = StepChecker(parts, self.number)
+    def __init__(self, components: TrialComponents, tracker: StepTracker) -> None:
+        super().__init__(components, tracker)
+        self._checker = tracker.checker = StepChecker(components, self.number)
 
     @cached_property
     def config(self) -> TrialConfig:
@@ -35,11 +35,11 @@ class CheckedStep(Step):
 
     @property
     def _config(self) -> TrialConfig:
-        if vars(self).get("config", self._parts.config) != self._parts.config:
+        if vars(self).get("config", self._components.config) != self._components.config:
             raise ConfigError(
                 "step.config was changed: give the setting to a call, as in step.update(groups, ratio=...)"
             )
-        return self._parts.config
+        return self._components.config
 
     @property
     def problems(self) -> list[Problem]:

@@ -50,10 +50,10 @@ class RolloutCollector:
         scores_partially: Responses get only the scores that metrics need. `Step.update` adds those for the loss.
     """
 
-    def __init__(self, number: int, components: TrialComponents, progress: TrialProgress, clock: PhaseTimer) -> None:
+    def __init__(self, number: int, components: TrialComponents, progress: TrialProgress, timer: PhaseTimer) -> None:
         self.number = number
-        self.clock = clock
-        self._parts = components
+        self.timer = timer
+        self._components = components
         self._config = components.config
         self._progress = progress
         self._reward_seed = derive_seed(components.config.seed, "assign", number)
@@ -75,12 +75,12 @@ class RolloutCollector:
             return None
         if self._config.algorithm.step is None:
             return self.measurable[0]
-        return _first_group_per_problem(self.measurable, self._parts.order.batch(self.number))
+        return _first_group_per_problem(self.measurable, self._components.order.batch(self.number))
 
     def sample_batch(self, n: int, sampling: SamplingOptions | None = None) -> list[list[Response]]:
         """Samples the problems that all variants of the seed get in this step, with dynamic sampling if it is set."""
         config = self._config
-        problems = self._parts.order.batch(self.number)
+        problems = self._components.order.batch(self.number)
         seed = self._next_seed(sampling) if self.has_batch else derive_seed(config.seed, "rollout", self.number)
         self.has_batch |= sampling != GREEDY
         if config.algorithm.rejected is Rejected.resample and sampling != GREEDY:
@@ -94,7 +94,7 @@ class RolloutCollector:
         """Samples, grades and scores ``sizes[i]`` responses to ``problems[i]``."""
         problems = [
             self.parents.link_to_parent(problem)
-            if len(problem.prefix) and not self._parts.order.contains(problem)
+            if len(problem.prefix) and not self._components.order.contains(problem)
             else problem
             for problem in problems
         ]
@@ -105,7 +105,7 @@ class RolloutCollector:
         groups = self.sample_and_grade(
             [problem for problem, _ in requests], [size for _, size in requests], seed, sampling
         )
-        unchanged = [index for index, group in enumerate(groups) if self._parts.order.contains(group.problem)]
+        unchanged = [index for index, group in enumerate(groups) if self._components.order.contains(group.problem)]
         scored = iter(self._score_and_record(groups, sampling, unchanged))
         return [next(scored) if size else [] for size in sizes]
 
@@ -117,7 +117,7 @@ class RolloutCollector:
         rounds = self._config.algorithm.resample_rounds or 0
         samples_ahead = self._config.rollout.resample_ahead
         # The limit bounds the cost if few groups pass.
-        spare_problems = islice(self._parts.order.resampling_candidates(self.number), rounds * batch_size)
+        spare_problems = islice(self._components.order.resampling_candidates(self.number), rounds * batch_size)
         requested = list(problems)
         if samples_ahead and self._progress.pass_rate is not None:
             requested += islice(
@@ -187,7 +187,7 @@ class RolloutCollector:
             for call_index, n in enumerate(dict.fromkeys(sizes)):  # a sampler takes one size at a time
                 indices = [index for index, size in enumerate(sizes) if size == n]
                 call_seed = derive_seed(seed, n) if call_index else seed
-                new_groups = self._parts.generator.sample(
+                new_groups = self._components.sampler.sample(
                     [distinct[index] for index in indices], n, call_seed, *sampling_args
                 )
                 sampled |= zip(indices, new_groups, strict=True)
@@ -202,12 +202,12 @@ class RolloutCollector:
     @contextmanager
     def _time_sampling(self) -> Iterator[None]:
         """Counts the time of tools and replies as a phase of its own."""
-        rules = self._parts.rules
+        rules = self._components.rules
         tool_seconds = 0.0 if rules is None else rules.replies.seconds
-        with self.clock("sample"):
+        with self.timer("sample"):
             yield
         if rules is not None and rules.has_environment:
-            self.clock.move_seconds(rules.replies.seconds - tool_seconds, source="sample", target="tools")
+            self.timer.move_seconds(rules.replies.seconds - tool_seconds, source="sample", target="tools")
 
     def _sampling_with_few_logprobs(self) -> SamplingOptions | None:
         """Asks vLLM for only a few log-probabilities if just the sync check reads them. All would take seconds."""
@@ -222,17 +222,17 @@ class RolloutCollector:
 
     @cached_property
     def _metric_problem_ids(self) -> frozenset[str]:
-        return select_metric_problems(self._parts.order.batch(self.number), self._config, self.number)
+        return select_metric_problems(self._components.order.batch(self.number), self._config, self.number)
 
     def grade_rollouts(self, sampled: Sequence[Sequence[Rollout]]) -> list[Group]:
-        with self.clock("verify"):
-            groups = self._parts.grade_rollouts(sampled, self.number - 1)
-        return groups if self._parts.regrade is None else self._parts.regrade(groups)
+        with self.timer("verify"):
+            groups = self._components.grade_rollouts(sampled, self.number - 1)
+        return groups if self._components.regrade is None else self._components.regrade(groups)
 
     def sync_sampler_weights(self) -> None:
         """Gives the sampler the policy's weights."""
-        with self.clock("update"):
-            self._parts.generator.load_weights(self._parts.engine.weights())
+        with self.timer("update"):
+            self._components.sampler.load_weights(self._components.engine.weights())
         self.is_sampler_stale = False
 
     # --- scoring ------------------------------------------------------------------------------------------------------
@@ -250,7 +250,7 @@ class RolloutCollector:
         responses, scores = self.score(groups)
         if sampling is None and not self.measurable:
             rollouts = [rollout for group in groups for rollout in group.rollouts]
-            self.metrics |= check_sampler_sync(rollouts, scores, self._progress, self._parts.dtype)
+            self.metrics |= check_sampler_sync(rollouts, scores, self._progress, self._components.dtype)
         if sampling is None and measurable and not (self.measurable and self.has_updated):
             rewards = [tuple(response.reward for response in group) for group in responses]
             self.measurable.append(_select_groups(MeasuredSamples(groups, scores, rewards), measurable))
@@ -262,13 +262,15 @@ class RolloutCollector:
         Returns:
             The responses to train on, and the scores for metrics, whose reference is always the base model.
         """
-        with self.clock("score"):
+        with self.timer("score"):
             rollouts = [rollout for group in groups for rollout in group.rollouts]
-            frozen = self._parts.frozen
+            frozen = self._components.frozen
             if self.scores_partially:
-                scores = training_scores = score_metric_problems(self._parts.engine, groups, self._metric_problem_ids)
+                scores = training_scores = score_metric_problems(
+                    self._components.engine, groups, self._metric_problem_ids
+                )
             else:
-                scores = training_scores = self._parts.engine.score(rollouts)
+                scores = training_scores = self._components.engine.score(rollouts)
             if frozen is not None and frozen.has_reference:
                 training_scores = replace(scores, ref_logprobs=frozen.score("reference", rollouts)[0])
             return build_responses(

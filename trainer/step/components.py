@@ -28,7 +28,7 @@ class TrialComponents:
     config: TrialConfig
     task: Task
     order: ProblemOrder
-    generator: TrainingSampler
+    sampler: TrainingSampler
     engine: Engine
     ahead: dict[int, Any] = field(default_factory=dict)  # samples that `trainer.loop` has drawn ahead, by step
     dtype: torch.dtype = torch.float32  # in which the sampler and the engine compute

@@ -72,8 +72,8 @@ class Step:
         >>> train_on_correct(step)
     """
 
-    def __init__(self, parts: TrialComponents, tracker: StepTracker) -> None:
-        self._parts = parts
+    def __init__(self, components: TrialComponents, tracker: StepTracker) -> None:
+        self._components = components
         self._tracker = tracker
         self._collector = tracker.collector
 
@@ -92,16 +92,16 @@ class Step:
     @cached_property
     def config(self) -> TrialConfig:
         """The trial's settings, such as ``config.trainer.steps``. Changing one is an error."""
-        return copy.deepcopy(self._parts.config)
+        return copy.deepcopy(self._components.config)
 
     @property
     def _config(self) -> TrialConfig:
-        return self._parts.config
+        return self._components.config
 
     @property
     def state(self) -> dict[Any, Any]:
         """A dictionary for values that you keep between steps. It starts empty, and is in every checkpoint."""
-        return self._parts.state
+        return self._components.state
 
     @cached_property
     def rng(self) -> random.Random:
@@ -111,12 +111,12 @@ class Step:
     @property
     def problems(self) -> list[Problem]:
         """All training problems."""
-        return list(self._parts.order.problems)
+        return list(self._components.order.problems)
 
     @property
     def batch(self) -> list[Problem]:
         """The problems that all variants of this seed get in this step."""
-        return self._parts.order.batch(self.number)
+        return self._components.order.batch(self.number)
 
     @property
     def tokenizer(self) -> PreTrainedTokenizerBase:
@@ -125,8 +125,8 @@ class Step:
 
     @property
     def _frozen(self) -> FrozenModels:
-        assert self._parts.frozen is not None
-        return self._parts.frozen
+        assert self._components.frozen is not None
+        return self._components.frozen
 
     # --- sampling and scoring -----------------------------------------------------------------------------------------
 
@@ -262,14 +262,14 @@ class Step:
         )[1]
 
     def _score_with_engine(self, rollouts: Sequence[Rollout]) -> Scores:
-        with self._collector.clock("score"):
-            return self._parts.engine.score(rollouts) if rollouts else Scores([], [], [])
+        with self._collector.timer("score"):
+            return self._components.engine.score(rollouts) if rollouts else Scores([], [], [])
 
     def _score_with_model(self, model: str, rollouts: Sequence[Rollout]) -> tuple[list[Tensor], list[Tensor]]:
         if model == "policy":
             scores = self._score_with_engine(rollouts)
             return list(scores.logprobs), list(scores.entropies)
-        with self._collector.clock("score"):
+        with self._collector.timer("score"):
             return self._frozen.score(model, rollouts)
 
     def _rollouts_for_scoring(
@@ -289,10 +289,10 @@ class Step:
             raise ConfigError(
                 f"there are {len(new_problems)} problems for {len(inputs)} responses: give one for each response"
             )
-        assert self._parts.rules is not None
+        assert self._components.rules is not None
         new_problems = list(map(self._collector.parents.link_to_parent, new_problems))
         return attach_to_problems(
-            self._parts.rules, inputs, new_problems, derive_seed(self._config.seed, "given", self.number)
+            self._components.rules, inputs, new_problems, derive_seed(self._config.seed, "given", self.number)
         )
 
     # --- training -----------------------------------------------------------------------------------------------------
@@ -320,7 +320,7 @@ class Step:
             raise ConfigError(
                 "a response is in several groups, and can have only one advantage: use copy.copy(response)"
             )
-        with self._collector.clock("score"):
+        with self._collector.timer("score"):
             scores = self._collector.collect_scores([response for group in nonempty_groups for response in group])
             self._set_advantages(nonempty_groups, scores, algorithm)
         return groups
@@ -386,16 +386,16 @@ class Step:
         shuffle_seed = tracker.next_seed("shuffle") if config.trainer.shuffle_responses else None
         batches, scores = self._mini_batches(require_nonempty_groups(groups), algorithm, num_updates, shuffle_seed)
         if self._collector.scores_partially:
-            with self._collector.clock("score"):
-                scores = add_scores_for_loss(self._parts.engine, batches, scores, algorithm)
+            with self._collector.timer("score"):
+                scores = add_scores_for_loss(self._components.engine, batches, scores, algorithm)
         update_metrics = []
-        with self._collector.clock("update"):
+        with self._collector.timer("update"):
             for index, mini_batch in enumerate(batches):
-                self._collector.clock.on_phase(f"{PHASE_LABELS['update']} {index + 1} of {num_updates}")
+                self._collector.timer.on_phase(f"{PHASE_LABELS['update']} {index + 1} of {num_updates}")
                 if mini_batch.samples:  # without kept samples there is no optimizer step
                     schedule_index = (self.number - 1) * default_updates + index * default_updates // num_updates
                     lr = scheduled_learning_rate(config, schedule_index) * lr_scale
-                    metrics = self._parts.engine.update(mini_batch, scores, algorithm, lr)
+                    metrics = self._components.engine.update(mini_batch, scores, algorithm, lr)
                     if self._collector.scores_partially:
                         metrics = drop_unmeasured_metrics(metrics, mini_batch, scores, algorithm, num_updates)
                     update_metrics.append(metrics)
@@ -417,9 +417,9 @@ class Step:
             ConfigError: As in `update`.
         """
         algorithm = override_algorithm(self._config, settings, UPDATE_SETTINGS)
-        with self._collector.clock("update"):
+        with self._collector.timer("update"):
             [mini_batch], scores = self._mini_batches(require_nonempty_groups(groups), algorithm, 1, None)
-            return self._parts.engine.gradient(mini_batch, scores, algorithm)
+            return self._components.engine.gradient(mini_batch, scores, algorithm)
 
     def _mini_batches(
         self, groups: list[list[Response]], algorithm: AlgorithmConfig, num_updates: int, shuffle_seed: int | None
@@ -450,8 +450,8 @@ class Step:
         """
         if not 0 <= (share := require_finite_float(mix, "mix")) <= 1:
             raise ConfigError(f"mix={share} must be between 0 and 1")
-        with self._collector.clock("update"):
-            self._frozen.reset_reference(self._parts.engine.weights(), share)
+        with self._collector.timer("update"):
+            self._frozen.reset_reference(self._components.engine.weights(), share)
 
     def log(self, **numbers: Any) -> None:
         """Logs custom metrics as ``method/NAME``. Several values in one step are averaged.

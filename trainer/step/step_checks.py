@@ -50,9 +50,9 @@ class StepChecker:
     Values that the function has read count as used once it makes a choice for training.
     """
 
-    def __init__(self, parts: TrialComponents, number: int) -> None:
-        self._parts = parts
-        self._effects = parts.effects
+    def __init__(self, components: TrialComponents, number: int) -> None:
+        self._components = components
+        self._effects = components.effects
         self._number = number
         self._sampled: list[list[Response]] = []
         self._problem_lists: dict[StepModification, tuple[list[Problem], list[Problem]]] = {}
@@ -99,7 +99,7 @@ class StepChecker:
         )
 
     def before_assign(self, groups: Groups, algorithm: AlgorithmConfig) -> None:
-        self._record_call(groups, has_arguments=algorithm is not self._parts.config.algorithm)
+        self._record_call(groups, has_arguments=algorithm is not self._components.config.algorithm)
         call = StepModification(find_caller_location(), "assign")
         names = _fields_read_by_assign(algorithm)
         self._effects.mark_used([_ASSIGN_ACTION])
@@ -129,7 +129,7 @@ class StepChecker:
 
     def before_update(self, groups: Groups, algorithm: AlgorithmConfig) -> None:
         """Records which fields `Step.update` or `Step.gradient` reads, and which it ignores."""
-        self._record_call(groups, has_arguments=algorithm is not self._parts.config.algorithm)
+        self._record_call(groups, has_arguments=algorithm is not self._components.config.algorithm)
         effects = self._effects
         names = _fields_read_by_update(algorithm)
         if "ref_logprobs" in names:
@@ -145,7 +145,7 @@ class StepChecker:
                 may_decide = action in effects.seen and name != "reward"
                 is_scheduled = name in _SCORE_FIELDS and self._has_chosen
                 effects.mark_ignored(action, is_certain=not (may_decide or is_scheduled))
-        is_other_loss = algorithm.loss_params is not self._parts.config.algorithm.loss_params
+        is_other_loss = algorithm.loss_params is not self._components.config.algorithm.loss_params
         if is_other_loss and (fault := check_loss_independence(algorithm)):
             effects.warn(f"with the loss_params of {find_caller_location()}, {fault}")
 
@@ -160,7 +160,7 @@ class StepChecker:
 
     def _record_call(self, groups: Groups, has_arguments: bool) -> None:
         self._effects.run_deferred_check()
-        self._effects.has_state |= bool(self._parts.state)
+        self._effects.has_state |= bool(self._components.state)
         if has_arguments or groups != self._sampled:
             self.mark_reads_as_used()
 
@@ -185,12 +185,12 @@ class StepChecker:
     # --- the end of the step ------------------------------------------------------------------------------------------
 
     def end(self) -> None:
-        config, effects = self._parts.config, self._effects
+        config, effects = self._components.config, self._effects
         effects.run_deferred_check()
         for action, (current, original) in self._problem_lists.items():
             if current != original:
                 text = f"{action.place} gets a copy of step.{action.what}. Pass the changed list to step.sample"
-                self._expect_effect(action, self._has_chosen or bool(self._parts.state), text)
+                self._expect_effect(action, self._has_chosen or bool(self._components.state), text)
         if any(config_copy != config for config_copy in self._configs):
             effects.warn(
                 f"{config.algorithm.step} changes step.config, which has no effect. Give the setting to a call, as in "
@@ -205,7 +205,7 @@ class StepChecker:
         for name in config.model.others:
             text = f"model.others.{name} has not been used. Call step.logprobs(responses, {name!r}), or remove it"
             effects.expect_effect(StepModification("", name), text)
-        effects.has_state |= bool(self._parts.state)
+        effects.has_state |= bool(self._components.state)
         if effects.has_state or not self._has_trained:
             self.mark_reads_as_used()
         effects.end_step(self._number, self._has_trained)

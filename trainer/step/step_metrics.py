@@ -40,7 +40,7 @@ class StepTracker:
     """
 
     def __init__(self, components: TrialComponents, collector: RolloutCollector) -> None:
-        self._parts = components
+        self._components = components
         self._config = components.config
         self.collector = collector
         self.ahead: list[list[Response]] | None = None
@@ -137,7 +137,7 @@ class StepTracker:
     def _custom_step_metrics(self) -> dict[str, float]:
         """How a custom step differs from that of other variants, so that comparisons can report it."""
         rollout, measured = self._config.rollout, self.collector.measured_samples
-        batch_by_id = {problem.id: problem for problem in self._parts.order.batch(self.collector.number)}
+        batch_by_id = {problem.id: problem for problem in self._components.order.batch(self.collector.number)}
 
         trained = [sample.rollout.problem for sample in self._trained_samples.values()]
         shares = (

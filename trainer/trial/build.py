@@ -45,7 +45,7 @@ log = logging.getLogger(__name__)
 def build_components(
     config: TrialConfig, base: Path, launcher: RankLauncher, trunks: Mapping[str, Path] | None = None
 ) -> TrialComponents:
-    """The parts of a trial that starts from the model in the folder `base`. `launcher` starts the other ranks.
+    """The components of a trial that starts from the model in the folder `base`. `launcher` starts the other ranks.
 
     trunks: the folders of those of `model.others` that are policies of other variants.
     """
@@ -53,46 +53,46 @@ def build_components(
         name: (trunks or {}).get(name) or resolve_frozen_model_path(name, path)
         for name, path in config.model.others.items()
     }
-    parts = _build_policy_components(config, base, launcher)
+    components = _build_policy_components(config, base, launcher)
     try:  # last, because vLLM measures the free memory of the GPU
         for line in describe_unread_settings(config):
-            parts.effects.warn(line)
-        if isinstance(parts.engine, TorchEngine):
-            for line in parts.engine.warnings:
-                parts.effects.warn(line)
-        if read_saved_adapter_rank(base, parts.dtype):
-            parts.effects.warn(
+            components.effects.warn(line)
+        if isinstance(components.engine, TorchEngine):
+            for line in components.engine.warnings:
+                components.effects.warn(line)
+        if read_saved_adapter_rank(base, components.dtype):
+            components.effects.warn(
                 "model.path is a policy with a merged LoRA adapter, and bfloat16 loses its small updates: "
                 "continue its own trial, or set engine.dtype=float32"
             )
-        frozen = _build_frozen_models(parts, base, others)
-        assert parts.data is not None
-        assert parts.data.prompts is not None
-        rules = EpisodeRules(config, parts.task, base, parts.data.prompts.longest, parts.effects.warn)
+        frozen = _build_frozen_models(components, base, others)
+        assert components.data is not None
+        assert components.data.prompts is not None
+        rules = EpisodeRules(config, components.task, base, components.data.prompts.longest, components.effects.warn)
         if rules.has_turns:
             frozen.tokenizer = rules.tokenizer  # so that its prompts describe the tools, too
-        return replace(parts, generator=EpisodeSampler(parts.generator, rules), frozen=frozen, rules=rules)
+        return replace(components, sampler=EpisodeSampler(components.sampler, rules), frozen=frozen, rules=rules)
     except BaseException:
-        close_components(parts)
+        close_components(components)
         raise
 
 
-def _build_frozen_models(parts: TrialComponents, base: Path, others: Mapping[str, Path]) -> FrozenModels:
-    device = pick_device(parts.config)
-    if parts.config.engine.backend is not EngineBackend.deepspeed:
-        return FrozenModels(parts.config, base, others, device)
+def _build_frozen_models(components: TrialComponents, base: Path, others: Mapping[str, Path]) -> FrozenModels:
+    device = pick_device(components.config)
+    if components.config.engine.backend is not EngineBackend.deepspeed:
+        return FrozenModels(components.config, base, others, device)
     from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine  # only here, because it takes seconds
 
-    assert isinstance(parts.engine, DeepSpeedEngine)
-    return parts.engine.build_frozen_models(base, others, device)
+    assert isinstance(components.engine, DeepSpeedEngine)
+    return components.engine.build_frozen_models(base, others, device)
 
 
-def close_components(parts: TrialComponents) -> None:
-    """Closes all parts, including processes of the answer checker, so that this process can run another trial."""
+def close_components(components: TrialComponents) -> None:
+    """Closes all components, including processes of the answer checker, so that this process can run another trial."""
     with ExitStack() as stack:  # closes each of them, even if another fails
-        stack.callback(close_task, parts.task)
-        stack.callback(parts.generator.close)
-        stack.callback(parts.engine.close)
+        stack.callback(close_task, components.task)
+        stack.callback(components.sampler.close)
+        stack.callback(components.engine.close)
 
 
 def _build_policy_components(config: TrialConfig, base: Path, launcher: RankLauncher) -> TrialComponents:
@@ -108,10 +108,10 @@ def _build_policy_components(config: TrialConfig, base: Path, launcher: RankLaun
             log.info("%s", note)
     order = ProblemOrder(data.training, config.rollout.prompts_per_step, config.seed)
     assert data.prompts is not None  # the base model has a tokenizer
-    parts = _build_engine_and_sampler(config, base, launcher, task, order, device, data.prompts.longest)
+    components = _build_engine_and_sampler(config, base, launcher, task, order, device, data.prompts.longest)
     if config.rollout.backend is GeneratorBackend.vllm and uses_vllm_sleep(config):
-        parts = replace(parts, generator=WeightReloadingSampler(parts.generator, parts.engine.weights))
-    return replace(parts, data=data)
+        components = replace(components, sampler=WeightReloadingSampler(components.sampler, components.engine.weights))
+    return replace(components, data=data)
 
 
 def _build_engine_and_sampler(

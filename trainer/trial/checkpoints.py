@@ -22,15 +22,15 @@ log = logging.getLogger(__name__)
 
 
 class CheckpointSaver:
-    """Saves the state of `parts`, and the `average` of its weights, to the trial's folder.
+    """Saves the state of `components`, and the `average` of its weights, to the trial's folder.
 
     A checkpoint is copied to the host's memory, and a thread writes the copy while training continues. The next one
     waits for it. If the process dies meanwhile, the trial resumes from the checkpoint before.
     """
 
-    def __init__(self, parts: TrialComponents, record: TrialRecord, base: Path, average: WeightAverage) -> None:
-        self._parts = parts
-        self._config = parts.config
+    def __init__(self, components: TrialComponents, record: TrialRecord, base: Path, average: WeightAverage) -> None:
+        self._components = components
+        self._config = components.config
         self._base = base
         self._average = average
         self._path, self._folder = record.path, record.path / "checkpoints"
@@ -50,9 +50,9 @@ class CheckpointSaver:
         self.wait()
         if progress.step % get_refresh_interval(self._config) or has_checkpoint(self._folder, progress.step):
             return
-        method = serialize_step_state(self._parts)  # first, because it may fail, and other ranks would wait
-        state, write_parts = self._parts.engine.snapshot(self._path)
-        state |= self._average.state(self._parts.engine, in_parts=write_parts is not None) | method
+        method = serialize_step_state(self._components)  # first, because it may fail, and other ranks would wait
+        state, write_parts = self._components.engine.snapshot(self._path)
+        state |= self._average.state(self._components.engine, in_parts=write_parts is not None) | method
         self._pending_write = self._thread.submit(save_checkpoint, self._folder, replace(progress), state, write_parts)
 
     def wait(self) -> None:
@@ -73,12 +73,12 @@ class CheckpointSaver:
         for leftover in folder.parent.glob(f".{folder.name}*.tmp"):  # left by a process that was killed
             shutil.rmtree(leftover)
         with atomic_folder(folder) as temporary:
-            self._parts.engine.save_policy(temporary, self._config.model.lora_merge)
+            self._components.engine.save_policy(temporary, self._config.model.lora_merge)
             copy_base_model_files(self._base, temporary)
             save_chat_template(temporary, self._config.model.chat_template)
             save_template_defaults(temporary, self._config.model.chat_template_kwargs)
-            if self._parts.rules is not None:
-                save_generation_defaults(temporary, self._config.rollout, self._parts.rules.turn_end_tokens)
+            if self._components.rules is not None:
+                save_generation_defaults(temporary, self._config.rollout, self._components.rules.turn_end_tokens)
             reset_file_permissions(temporary)
             shutil.rmtree(folder, ignore_errors=True)
 

@@ -77,49 +77,49 @@ class DeterminismCheck(TrialCallback):
         self._code_checks.reset_after_test_step(trial, check.differs)
 
 
-def check_determinism(parts: TrialComponents, step: int = 1, times: int = 2) -> DeterminismResult:
-    """Takes this step twice from the current state of `parts`, and then restores that state.
+def check_determinism(components: TrialComponents, step: int = 1, times: int = 2) -> DeterminismResult:
+    """Takes this step twice from the current state of `components`, and then restores that state.
 
     times: with 1, nothing is compared, but mistakes of a step function still raise their errors.
     """
     start = time.perf_counter()
-    rollout = replace(parts.config.rollout, refresh_every=1)  # one step's samples are enough
-    parts = replace(parts, config=replace(parts.config, rollout=rollout), ahead={})
-    saved_state = parts.engine.state() | serialize_step_state(parts)
+    rollout = replace(components.config.rollout, refresh_every=1)  # one step's samples are enough
+    components = replace(components, config=replace(components.config, rollout=rollout), ahead={})
+    saved_state = components.engine.state() | serialize_step_state(components)
     results = []
     for _ in range(times):
-        results.append(_run_step(parts, step))
-        _restore_state(parts, saved_state)
+        results.append(_run_step(components, step))
+        _restore_state(components, saved_state)
     first, second = results[0], results[-1]
     differs = [name for name in first if not _equal_or_both_nan(first[name], second.get(name))]
     differs += [name for name in second if name not in first]
     return DeterminismResult(tuple(differs), time.perf_counter() - start)
 
 
-def _run_step(parts: TrialComponents, step: int) -> dict[str, float | str]:
+def _run_step(components: TrialComponents, step: int) -> dict[str, float | str]:
     """The step's metrics, without those of time and machine, and a digest of the updated weights."""
-    seed_global_rngs(parts.config, "step", step)
+    seed_global_rngs(components.config, "step", step)
     try:
-        metrics = train_step(step, parts, TrialProgress(), lambda phase: None)
+        metrics = train_step(step, components, TrialProgress(), lambda phase: None)
     except DivergedError as error:  # the trial will report it
         return {"error": str(error)}
-    serialize_step_state(parts)  # raises an error now if no checkpoint could hold it
+    serialize_step_state(components)  # raises an error now if no checkpoint could hold it
     comparable: dict[str, float | str] = {
         key: value for key, value in metrics.items() if not keys.is_machine_metric(key)
     }
-    return {**comparable, "the weights": weights_digest(parts)}
+    return {**comparable, "the weights": weights_digest(components)}
 
 
-def _restore_state(parts: TrialComponents, saved_state: dict[str, Any]) -> None:
-    parts.engine.load_state(copy.deepcopy(saved_state))
-    restore_step_state(parts, saved_state)
-    parts.generator.load_weights(parts.engine.weights())
+def _restore_state(components: TrialComponents, saved_state: dict[str, Any]) -> None:
+    components.engine.load_state(copy.deepcopy(saved_state))
+    restore_step_state(components, saved_state)
+    components.sampler.load_weights(components.engine.weights())
 
 
-def weights_digest(parts: TrialComponents) -> str:
+def weights_digest(components: TrialComponents) -> str:
     """A hash of the policy's weights."""
     digest = hashlib.sha256()
-    for name, weight in parts.engine.weights():
+    for name, weight in components.engine.weights():
         digest.update(name.encode())
         digest.update(weight.detach().cpu().contiguous().view(-1).view(torch.uint8).numpy().tobytes())
     return digest.hexdigest()

@@ -27,17 +27,7 @@ def finish_trial(trial: RunningTrial) -> TrialStatus:
         trial.saver.save_checkpoint(trial.progress)
     trial.report_phase(trial.progress.step, "saving and evaluating the final policy")
     seed_global_rngs(trial.config, "final")
-    save_and_evaluate_policies(
-        trial.components,
-        trial.record,
-        trial.progress.step,
-        trial.average,
-        trial.saver,
-        trial.recorder.mirror,
-        trial.tokenizer,
-        trial.base_model,
-        trial.base_evaluation,
-    )
+    save_and_evaluate_policies(trial)
     trial.saver.wait()
     write_checksums(trial.record.path, trial.record.permanent_files())
     if trial.early_stop is not None:

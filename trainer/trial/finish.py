@@ -23,83 +23,72 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.sampling import problems_per_sampler_call
 from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.data.heldout_sample import list_eval_problems, select_fixed_sample
-from minrl.trainer.evaluation.base_model import BASE_MODEL_SEED, BaseModelEvaluation
+from minrl.trainer.evaluation.base_model import BASE_MODEL_SEED
 from minrl.trainer.evaluation.final import AveragedWeightsResult, final_evaluation_seed, save_final_evaluation
 from minrl.trainer.evaluation.size import EvaluationSize, final_evaluation_size
 from minrl.trainer.models.build import load_policy
 from minrl.trainer.models.lora import add_lora_adapters, trainable_parameters
-from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, TrialRecord
+from minrl.trainer.records.directory import AVERAGED_POLICY_DIR
 from minrl.trainer.records.reevaluation import read_final_eval_settings, read_final_metrics
-from minrl.trainer.records.tracking.background import BackgroundMirror
 from minrl.trainer.rollout import Group, Problem
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
 from minrl.trainer.step.components import TrialComponents
-from minrl.trainer.trial.averaging import WeightAverage
-from minrl.trainer.trial.checkpoints import CheckpointSaver
+from minrl.trainer.trial.state import RunningTrial
 
 
-def save_and_evaluate_policies(
-    parts: TrialComponents,
-    record: TrialRecord,
-    step: int,
-    average: WeightAverage,
-    saver: CheckpointSaver,
-    mirror: BackgroundMirror | None,
-    tokenizer: PreTrainedTokenizerBase,
-    base: Path,
-    base_evaluation: BaseModelEvaluation,
-) -> None:
-    """Saves the policy after `step` and the averaged one, and evaluates both and the model in `base`.
+def save_and_evaluate_policies(trial: RunningTrial) -> None:
+    """Saves the last policy and the averaged one, and evaluates both and the base model.
 
     Afterwards the engine has the averaged weights, so it must take no more steps. Nothing is evaluated if the trial has
     this evaluation already, because it was killed afterwards.
     """
-    size = final_evaluation_size(parts.config)
-    power = average.power if average.exists else None
+    components, record, tokenizer = trial.components, trial.record, trial.tokenizer
+    size = final_evaluation_size(components.config)
+    power = trial.average.power if trial.average.exists else None
     if size is not None and (read_final_eval_settings(record), read_final_metrics(record).get(keys.AVERAGE_POWER)) == (
         size.to_dict(),
         power,
     ):
         size = None
-    saver.save_policy(record.path / "policy")
-    seed = final_evaluation_seed(parts.config.seed)
+    trial.saver.save_policy(record.path / "policy")
+    seed = final_evaluation_seed(components.config.seed)
     last_size = size if size is None or power is None else replace(size, k=size.last_weights_k or size.k)
-    groups, seconds = _sample_and_grade(parts, last_size, tokenizer, seed)
+    groups, seconds = _sample_and_grade(components, last_size, tokenizer, seed)
     averaged = None
     if power is None:
         shutil.rmtree(record.path / AVERAGED_POLICY_DIR, ignore_errors=True)  # from an earlier end of this trial
     else:
-        _set_weights(parts, parts.engine.average())
-        saver.save_policy(record.path / AVERAGED_POLICY_DIR)
-        averaged_groups, averaged_seconds = _sample_and_grade(parts, size, tokenizer, seed)
+        _set_weights(components, components.engine.average())
+        trial.saver.save_policy(record.path / AVERAGED_POLICY_DIR)
+        averaged_groups, averaged_seconds = _sample_and_grade(components, size, tokenizer, seed)
         averaged = AveragedWeightsResult(averaged_groups, power)
         seconds += averaged_seconds
     if size is None:
         return
-    base_metrics = base_evaluation.measure_once(
-        _select_problems(parts, size), partial(_evaluate_base, parts, base, size, tokenizer)
+    base_metrics = trial.base_evaluation.measure_once(
+        _select_problems(components, size), partial(_evaluate_base, components, trial.base_model, size, tokenizer)
     )
-    line = save_final_evaluation(record, step, groups, size, seconds, averaged, base_metrics)
-    if mirror is not None:
+    line = save_final_evaluation(record, trial.progress.step, groups, size, seconds, averaged, base_metrics)
+    if (mirror := trial.recorder.mirror) is not None:
         mirror.log(line)
         mirror.log_artifacts(record.final_files())
 
 
 def _evaluate_base(
-    parts: TrialComponents, base: Path, size: EvaluationSize, tokenizer: PreTrainedTokenizerBase
+    components: TrialComponents, base: Path, size: EvaluationSize, tokenizer: PreTrainedTokenizerBase
 ) -> list[Group]:
     """The verified groups of the base model. The engine gets its weights back, because a rehearsal checks them."""
-    parts.engine.add_to_average(kept=0.0)  # the average now holds the present weights
-    _set_weights(parts, _load_untrained_weights(base, parts.config))
-    seed_global_rngs(replace(parts.config, seed=BASE_MODEL_SEED), "final")
-    groups, _ = _sample_and_grade(parts, size, tokenizer, BASE_MODEL_SEED)
-    _set_weights(parts, parts.engine.average())
+    components.engine.add_to_average(kept=0.0)  # the average now holds the present weights
+    _set_weights(components, _load_untrained_weights(base, components.config))
+    seed_global_rngs(replace(components.config, seed=BASE_MODEL_SEED), "final")
+    groups, _ = _sample_and_grade(components, size, tokenizer, BASE_MODEL_SEED)
+    _set_weights(components, components.engine.average())
     return groups
 
 
-def _set_weights(parts: TrialComponents, weights: Mapping[str, torch.Tensor]) -> None:
-    parts.engine.set_trained_weights(weights)
-    parts.generator.load_weights(parts.engine.weights())
+def _set_weights(components: TrialComponents, weights: Mapping[str, torch.Tensor]) -> None:
+    components.engine.set_trained_weights(weights)
+    components.sampler.load_weights(components.engine.weights())
 
 
 def _load_untrained_weights(base: Path, config: TrialConfig) -> dict[str, torch.Tensor]:
@@ -112,25 +101,25 @@ def _load_untrained_weights(base: Path, config: TrialConfig) -> dict[str, torch.
     return {name: parameter.detach() for name, parameter in trainable_parameters(model).items()}
 
 
-def _select_problems(parts: TrialComponents, size: EvaluationSize) -> Sequence[Problem]:
-    return select_fixed_sample(list_eval_problems(parts.task, parts.config.evaluation.tuning), size.problems)
+def _select_problems(components: TrialComponents, size: EvaluationSize) -> Sequence[Problem]:
+    return select_fixed_sample(list_eval_problems(components.task, components.config.evaluation.tuning), size.problems)
 
 
 def _sample_and_grade(
-    parts: TrialComponents, size: EvaluationSize | None, tokenizer: PreTrainedTokenizerBase, seed: int
+    components: TrialComponents, size: EvaluationSize | None, tokenizer: PreTrainedTokenizerBase, seed: int
 ) -> tuple[list[Group], float]:
     """Evaluates the sampler's current weights. Returns the graded groups (none without a `size`) and the seconds."""
     if size is None:
         return [], 0.0
     release_memory()
     started_at = time.perf_counter()
-    problems = _select_problems(parts, size)
+    problems = _select_problems(components, size)
     seed = derive_seed(seed, "evaluate", 0)
-    sampler = make_evaluation_sampler(parts.generator, parts.config, tokenizer)
+    sampler = make_evaluation_sampler(components.sampler, components.config, tokenizer)
     groups: list[Group] = []
-    batch_size = problems_per_sampler_call(parts.config, size.k)
+    batch_size = problems_per_sampler_call(components.config, size.k)
     for start in range(0, len(problems), batch_size):
         sampled = sampler.sample(problems[start : start + batch_size], size.k, seed)
-        graded = parts.grade_rollouts(sampled, parts.config.trainer.steps)
+        graded = components.grade_rollouts(sampled, components.config.trainer.steps)
         groups += (replace(group, rollouts=()) for group in graded)  # texts and tokens can take gigabytes
     return groups, time.perf_counter() - started_at

@@ -34,9 +34,9 @@ def evaluate_policy(trial: RunningTrial, step: int) -> dict[str, float]:
         seed = derive_seed(trial.config.seed, "evaluate", step)
         seed_global_rngs(trial.config, "evaluate", step)
         sampler = make_evaluation_sampler(
-            components.generator, trial.config, trial.tokenizer, select_problems_to_score(heldout, components.config)
+            components.sampler, trial.config, trial.tokenizer, select_problems_to_score(heldout, components.config)
         )
-        are_episodes = isinstance(components.generator, EpisodeSampler) and components.generator.needs_episodes(heldout)
+        are_episodes = isinstance(components.sampler, EpisodeSampler) and components.sampler.needs_episodes(heldout)
         if step == 0 and not are_episodes:  # an episode has state, which no cache can hold
             sampler = CachedBaseSampler(sampler, trial.config, trial.record, trial.setup.bases_dir, trial.base_id)
         on_report = None if step else partial(_record_reward_report, trial)

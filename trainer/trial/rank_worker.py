@@ -41,9 +41,9 @@ def build_rank_worker(rank_config: RankConfig, world: TrialProcessGroup) -> Rank
     config = rank_config.config
     torch.set_num_threads(config.engine.threads)
     device = pick_device(config)
-    # The generator comes first: vLLM takes a share of the GPU's memory, and measures how much is free.
+    # The sampler comes first: vLLM takes a share of the GPU's memory, and measures how much is free.
     has_sampler = every_rank_samples(config)
-    generator = (
+    local_sampler = (
         build_sampler(config, rank_config.base, None, device, rank_config.prompt_tokens) if has_sampler else None
     )
     try:
@@ -51,10 +51,10 @@ def build_rank_worker(rank_config: RankConfig, world: TrialProcessGroup) -> Rank
         policy, reference = load_training_models(rank_config.base, dtype, config, device)
         shard = DeepSpeedShard(policy, reference, config, device, world)
     except BaseException:
-        if generator is not None:
-            generator.close()
+        if local_sampler is not None:
+            local_sampler.close()
         raise
-    sampler = None if generator is None else RankSampler(generator, shard.weights, world)
+    sampler = None if local_sampler is None else RankSampler(local_sampler, shard.weights, world)
     return RankWorker(shard, sampler, FrozenModelsShard(config, shard, device, world))
 
 

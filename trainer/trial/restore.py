@@ -81,7 +81,7 @@ def restore_checkpoint(trial: RunningTrial) -> None:
     trial.saver = CheckpointSaver(components, record, trial.base_model, trial.average)
     environment = _describe_environment(trial)
     _load_newest_state(trial)
-    components.generator.load_weights(components.engine.weights())
+    components.sampler.load_weights(components.engine.weights())
     record.write_environment(environment)
 
     evaluation = components.config.evaluation

@@ -103,7 +103,7 @@ def compute_batch_gradients(
     sketch: GradientProjector,
 ) -> BatchGradients:
     """Computes the sketched gradients of all variants and probes. `losses` has each variant's loss for each update."""
-    groups, config = batch.groups, batch.parts.config
+    groups, config = batch.groups, batch.components.config
     rollouts = [rollout for group in groups for rollout in group.rollouts]
     kinds = classify_responses(groups, config)
     probes, levels = build_length_entropy_probes(groups, batch.score(rollouts).entropies)

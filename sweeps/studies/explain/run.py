@@ -78,15 +78,15 @@ class GradientLab:
     left_out: dict[str, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        self.parts, base = load_source_policy(self.source, self.runs_dir)
-        config, device = self.parts.config, pick_device(self.parts.config)
+        self.components, base = load_source_policy(self.source, self.runs_dir)
+        config, device = self.components.config, pick_device(self.components.config)
         rollout = config.rollout
         self._passes = MicroBatchRunner(
             config.engine, rollout.max_response_length, device, temperature=rollout.temperature
         )
-        assert isinstance(self.parts.engine, TorchEngine)
+        assert isinstance(self.components.engine, TorchEngine)
         self.sketch = GradientProjector(
-            self.parts.engine.policy, self._passes, self.weights, derive_seed(config.seed, "sketch")
+            self.components.engine.policy, self._passes, self.weights, derive_seed(config.seed, "sketch")
         )
         self._variants: dict[str, ExplainedVariant] = {}
         for name, variant in self.source.variants.items():
@@ -100,16 +100,16 @@ class GradientLab:
 
     def make_batch(self, number: int) -> SharedBatch:
         """Makes a batch with its own problems and seed. It has the checkpoint's step, for methods with a schedule."""
-        config = replace(self.parts.config, seed=derive_seed(self.parts.config.seed, "explain", number))
-        order = ProblemOrder(self.parts.order.problems, config.rollout.prompts_per_step, config.seed)
-        return SharedBatch(replace(self.parts, config=config, order=order), self.source.step or 1)
+        config = replace(self.components.config, seed=derive_seed(self.components.config.seed, "explain", number))
+        order = ProblemOrder(self.components.order.problems, config.rollout.prompts_per_step, config.seed)
+        return SharedBatch(replace(self.components, config=config, order=order), self.source.step or 1)
 
     def measure_gradients(self, batch: SharedBatch) -> BatchGradients:
         losses: dict[str, list[LossSlopes]] = {}
         for name, variant in self._variants.items():
             try:
                 if name not in self.left_out:
-                    seed_global_rngs(replace(variant.config, seed=batch.parts.config.seed), "explain")
+                    seed_global_rngs(replace(variant.config, seed=batch.components.config.seed), "explain")
                     losses[name] = variant.record_losses(batch, self._passes)
             except NotExplainedError as error:
                 self.left_out[name] = str(error)
@@ -125,7 +125,7 @@ class GradientLab:
                     warn_once(f"{name}: {line}")
 
     def close(self) -> None:
-        close_components(self.parts)
+        close_components(self.components)
 
 
 def choose_num_batches(config: TrialConfig, responses: int | None) -> int:
@@ -188,7 +188,7 @@ def explain_sweep(
 
 def build_explanation(sweep: str, baseline: str, lab: GradientLab, batches: Sequence[BatchGradients]) -> Explanation:
     source = lab.source
-    kinds = get_response_kind_names(lab.parts.config)
+    kinds = get_response_kind_names(lab.components.config)
     probes = estimates.stack_probe_gradients(batches, lab.sketch.scale)
     optim = source.variants[baseline].optim
     lr = optim.lr * optim.lr_scale

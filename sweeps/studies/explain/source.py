@@ -159,12 +159,14 @@ def load_source_policy(source: SourceCheckpoint, runs_dir: Path) -> tuple[TrialC
             raise ConfigError(f"the base model of {source.name} is not in {bases}: give its --runs-dir, or its policy/")
         base = ensure_base_model(config, bases, base=base_id)
     _check_memory(config, base)
-    parts = build_components(config, base, LocalLauncher())
-    assert isinstance(parts.engine, TorchEngine)
+    components = build_components(config, base, LocalLauncher())
+    assert isinstance(components.engine, TorchEngine)
     if not source.is_own_reference:
-        load_checkpoint_state_dict(parts.engine.policy, _load_policy_weights(source.place, base, parts.engine.policy))
-    parts.generator.load_weights(parts.engine.weights())
-    return parts, base
+        load_checkpoint_state_dict(
+            components.engine.policy, _load_policy_weights(source.place, base, components.engine.policy)
+        )
+    components.sampler.load_weights(components.engine.weights())
+    return components, base
 
 
 def _load_policy_weights(path: Path, base: Path, policy: torch.nn.Module) -> Mapping[str, torch.Tensor]:

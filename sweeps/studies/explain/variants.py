@@ -100,7 +100,7 @@ def find_unsupported_reason(config: TrialConfig) -> str | None:
 class SharedBatch:
     """One batch of the checkpoint's policy. Each sampling, checking and scoring is done once for all variants."""
 
-    parts: TrialComponents
+    components: TrialComponents
     number: int
     drawn: dict[object, list[Group]] = field(default_factory=dict)
     scored: dict[object, tuple[Sequence[Rollout], Scores]] = field(default_factory=dict)
@@ -110,19 +110,19 @@ class SharedBatch:
     ) -> list[Group]:
         key = tuple(problem.id for problem in problems), n, sampling
         if key not in self.drawn:
-            collector = RolloutCollector(self.number, self.parts, TrialProgress(), PhaseTimer(lambda doing: None))
+            collector = RolloutCollector(self.number, self.components, TrialProgress(), PhaseTimer(lambda doing: None))
             self.drawn[key] = collector.sample_and_grade(problems, [n] * len(problems), seed, sampling)
         return self.drawn[key]
 
     @property
     def groups(self) -> list[Group]:
-        config = self.parts.config
-        return self.draw(self.parts.order.batch(self.number), config.rollout.n, config.seed)
+        config = self.components.config
+        return self.draw(self.components.order.batch(self.number), config.rollout.n, config.seed)
 
     def score(self, rollouts: Sequence[Rollout]) -> Scores:
         key = tuple(map(id, rollouts))
         if key not in self.scored:
-            self.scored[key] = rollouts, self.parts.engine.score(rollouts)  # they stay alive, so ids stay theirs
+            self.scored[key] = rollouts, self.components.engine.score(rollouts)  # they stay alive, so ids stay theirs
         return self.scored[key][1]
 
 
@@ -142,22 +142,22 @@ class ExplainedVariant:
 
     def record_losses(self, batch: SharedBatch, passes: MicroBatchRunner) -> list[LossSlopes]:
         """The loss of each update of its step. Raises `NotExplainedError`, and `ConfigError` for a mistake."""
-        shared, algorithm = batch.parts.config, self.config.algorithm
+        shared, algorithm = batch.components.config, self.config.algorithm
         if algorithm.rejected is Rejected.resample:
             algorithm = replace(algorithm, rejected=Rejected.drop, resample_rounds=None)
         config = replace(shared, algorithm=algorithm, trainer=self.config.trainer)
         if batch.groups[0].rollouts[0].logprobs is None and self._needs_sampler_logprobs():
             raise NotExplainedError(_NO_SAMPLER_MESSAGE)
         recorder = _LossRecordingEngine(batch, passes)
-        parts = replace(batch.parts, config=config, engine=cast(Engine, recorder), frozen=self.frozen)
-        parts = replace(parts, state=self.state, effects=self.effects)
-        step_metrics = StepTracker(parts, _SharedBatchCollector(batch, parts))
+        components = replace(batch.components, config=config, engine=cast(Engine, recorder), frozen=self.frozen)
+        components = replace(components, state=self.state, effects=self.effects)
+        step_metrics = StepTracker(components, _SharedBatchCollector(batch, components))
         if algorithm.step is None:
-            default_step(_RecordedStep(parts, step_metrics, recorder))
+            default_step(_RecordedStep(components, step_metrics, recorder))
         else:
             try:
                 with add_location_to_errors(algorithm.step, passing=NotExplainedError):
-                    load_step_function(algorithm)(_RecordedCustomStep(parts, step_metrics, recorder))
+                    load_step_function(algorithm)(_RecordedCustomStep(components, step_metrics, recorder))
             except ConfigError as error:  # it may need the state of earlier steps
                 raise NotExplainedError(f"it fails in step {batch.number} without earlier steps: {error}") from error
         if recorder.lacking is not None:  # the function has caught the error
@@ -174,8 +174,8 @@ class ExplainedVariant:
 
 
 class _RecordedStep(Step):
-    def __init__(self, parts: TrialComponents, step_metrics: StepTracker, recorder: _LossRecordingEngine) -> None:
-        super().__init__(parts, step_metrics)
+    def __init__(self, components: TrialComponents, step_metrics: StepTracker, recorder: _LossRecordingEngine) -> None:
+        super().__init__(components, step_metrics)
         self._recorder = recorder
 
     def update(self, groups: Any, updates: int | None = None, lr_scale: float = 1.0, **settings: Any) -> Any:
@@ -204,8 +204,8 @@ class _UnknownMetrics(Mapping[str, float]):
 
 
 class _SharedBatchCollector(RolloutCollector):
-    def __init__(self, batch: SharedBatch, parts: TrialComponents) -> None:
-        super().__init__(batch.number, parts, TrialProgress(), PhaseTimer(lambda doing: None))
+    def __init__(self, batch: SharedBatch, components: TrialComponents) -> None:
+        super().__init__(batch.number, components, TrialProgress(), PhaseTimer(lambda doing: None))
         self._batch, self._has_shared = batch, False
 
     def sample_and_grade(
@@ -243,10 +243,10 @@ class _LossRecordingEngine:
 
     def gradient(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig) -> dict[str, Tensor]:
         self._needed_new_policy |= bool(self.losses)
-        return self._batch.parts.engine.gradient(mini, scores, algorithm)
+        return self._batch.components.engine.gradient(mini, scores, algorithm)
 
     def weights(self) -> Iterable[tuple[str, Tensor]]:
-        return self._batch.parts.engine.weights()
+        return self._batch.components.engine.weights()
 
     def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:
         if self._needed_new_policy:

@@ -61,8 +61,8 @@ def start(base: Path) -> Iterator[Callable[[int], Run]]:
         spread = ["engine=deepspeed", "engine.zero_stage=3", f"engine.ranks={ranks}", "rollout=vllm"]
         config = compose([*spread, "rollout.max_response_length=12", "rollout.max_prompt_length=40"])
         parts = build_components(config, base, LocalLauncher())
-        parts.generator.load_weights(parts.engine.weights())
-        return Run(parts.generator, parts.engine)
+        parts.sampler.load_weights(parts.engine.weights())
+        return Run(parts.sampler, parts.engine)
 
     yield started
     assert not torch.distributed.is_initialized()

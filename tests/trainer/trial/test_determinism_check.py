@@ -68,7 +68,7 @@ def test_nondeterministic_update_is_reported(parts: TrialComponents, monkeypatch
 def test_nondeterministic_sampler_is_reported_by_its_metrics(
     parts: TrialComponents, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    kind, calls = type(parts.generator), iter(range(100))
+    kind, calls = type(parts.sampler), iter(range(100))
     sample = kind.sample
     monkeypatch.setattr(kind, "sample", lambda self, problems, n, seed: sample(self, problems, n, seed + next(calls)))
     assert keys.ROLLOUT_ENTROPY in check_determinism(parts).differs

@@ -76,11 +76,11 @@ POWER_TOWERS = (
 
 
 def with_small_batch(
-    parts: TrialComponents, problems: Sequence[Problem] | None = None, at_least: int = 2
+    components: TrialComponents, problems: Sequence[Problem] | None = None, at_least: int = 2
 ) -> TrialComponents:
-    """The parts for steps with few problems, by default of all training problems."""
-    config = parts.config
-    problems = parts.order.problems if problems is None else problems
+    """The components for steps with few problems, by default of all training problems."""
+    config = components.config
+    problems = components.order.problems if problems is None else problems
     if has_custom_code(config):
         at_least = max(at_least, CUSTOM_CODE_BATCH_SIZE // config.rollout.n)
     count = min(at_least, config.rollout.prompts_per_step, len(problems))
@@ -88,38 +88,38 @@ def with_small_batch(
     rollout = replace(config.rollout, prompts_per_step=count)
     trainer = replace(config.trainer, updates_per_step=updates)
     order = ProblemOrder(problems, count, config.seed)
-    return replace(parts, config=replace(config, rollout=rollout, trainer=trainer), order=order)
+    return replace(components, config=replace(config, rollout=rollout, trainer=trainer), order=order)
 
 
 class EdgeCaseRunner:
-    """Tests edge cases with the `parts` of a trial that has ended. `samples` are ordinary responses of its policy."""
+    """Tests edge cases with the `components` of a finished trial. `samples` are ordinary responses of its policy."""
 
     def __init__(
         self,
         job: RehearsalJob,
-        parts: TrialComponents,
+        components: TrialComponents,
         base: Path,
         samples: Sequence[Rollout],
         events: RehearsalEventWriter,
     ) -> None:
-        assert parts.data is not None
-        assert parts.data.prompts is not None
+        assert components.data is not None
+        assert components.data.prompts is not None
         self._job = job
         self._events = events
         self._samples = samples
         self._base = base
-        self._data, self._prompts = parts.data, parts.data.prompts
-        self._parts = replace(parts, config=_edge_case_config(parts.config, job.real_steps), ahead={})
-        self._small_batch_parts = with_small_batch(self._parts)
+        self._data, self._prompts = components.data, components.data.prompts
+        self._components = replace(components, config=_edge_case_config(components.config, job.real_steps), ahead={})
+        self._small_batch_components = with_small_batch(self._components)
         self._step_number = job.config.trainer.steps
-        assert isinstance(parts.generator, EpisodeSampler)
-        self._rules = parts.generator.rules
+        assert isinstance(components.sampler, EpisodeSampler)
+        self._rules = components.sampler.rules
         self._tokenizer = self._rules.tokenizer
         shape = load_hf_config(base)
         eos_ids = self._rules.eos_ids
         tokens = [token for sample in samples for token in sample.response_ids if token not in eos_ids]
         limits = compute_length_limits(
-            parts.config.rollout, get_context_length(shape), str(job.config.model.path or "the model")
+            components.config.rollout, get_context_length(shape), str(job.config.model.path or "the model")
         )
         self._make_fake_sampler = partial(
             TokenReplaySampler,
@@ -131,27 +131,29 @@ class EdgeCaseRunner:
 
     def update_on_longest(self) -> None:
         """Fills a micro-batch of each rank with the longest prompts and responses."""
-        config, problems = self._parts.config, self._prompts.longest_training
+        config, problems = self._components.config, self._prompts.longest_training
         tokens = len(encode_prompt(self._tokenizer, problems[0])) + config.rollout.max_response_length
         responses = 2
         if not self._job.is_shrunk:  # twice as many as fit, because a method may reject half of them
             capacity = math.ceil(config.engine.micro_batch_tokens / config.rollout.max_response_length)
             responses = 2 * capacity * config.engine.ranks
-        sized = with_small_batch(self._parts, problems, math.ceil(responses / config.rollout.n))
+        sized = with_small_batch(self._components, problems, math.ceil(responses / config.rollout.n))
         count = sized.config.rollout.prompts_per_step
-        parts = replace(sized, order=_FixedBatchOrder(self._parts.order.problems, problems[:count]))
-        self._run_step(parts, self._make_fake_sampler(parts, longest=responses), force_mixed_verdicts)
+        components = replace(sized, order=_FixedBatchOrder(self._components.order.problems, problems[:count]))
+        self._run_step(components, self._make_fake_sampler(components, longest=responses), force_mixed_verdicts)
         self._events.send_measurements(longest_trained_tokens=tokens)
 
     def sample_longest(self) -> None:
         """Wakes the sampler next to the optimizer's state, and samples up to the length limit."""
-        parts = self._parts
+        components = self._components
         problems = [self._prompts.longest_training[0], self._prompts.longest_heldout[0]]
-        parts.generator.load_weights(parts.engine.weights())
-        groups = parts.generator.sample(problems, 1, 0, replace(train_sampling_options(parts.config), stops=False))
+        components.sampler.load_weights(components.engine.weights())
+        groups = components.sampler.sample(
+            problems, 1, 0, replace(train_sampling_options(components.config), stops=False)
+        )
         rollouts = [rollout for group in groups for rollout in group]
-        check_sampler_sync(rollouts, parts.engine.score(rollouts), TrialProgress(), parts.dtype)
-        parts.grade_rollouts(groups, parts.config.trainer.steps)
+        check_sampler_sync(rollouts, components.engine.score(rollouts), TrialProgress(), components.dtype)
+        components.grade_rollouts(groups, components.config.trainer.steps)
         longest = max(rollout.num_tokens for rollout in rollouts)
         self._events.send_measurements(longest_sampled_tokens=longest)
 
@@ -160,7 +162,7 @@ class EdgeCaseRunner:
 
         vLLM needs no such test, because its memory is fixed at its start.
         """
-        config = self._parts.config
+        config = self._components.config
         rollout = config.rollout
         evaluation = config.evaluation
         problems = self._data.evaluated
@@ -173,7 +175,7 @@ class EdgeCaseRunner:
         if min(count * k, capacity) > rollout.prompts_per_step * rollout.n:
             self._events.send("doing", "the largest batch of an evaluation")
             batch = [self._prompts.longest_heldout[0], *problems[1 : min(count, math.ceil(capacity / k))]]
-            groups = self._parts.generator.sample(batch, k, 0)
+            groups = self._components.sampler.sample(batch, k, 0)
             close_episodes(rollout.episode for group in groups for rollout in group)
 
     def train_on_rare_batches(self) -> None:
@@ -185,21 +187,22 @@ class EdgeCaseRunner:
             ("empty responses", force_mixed_verdicts, 0),
         )
         for label, variant in self._job.variants.items():
-            parts = replace(
-                self._small_batch_parts, config=replace(self._small_batch_parts.config, algorithm=variant.algorithm)
+            components = replace(
+                self._small_batch_components,
+                config=replace(self._small_batch_components.config, algorithm=variant.algorithm),
             )
             for case, regrade, length in cases:
                 self._events.send("doing", f"{label}, {case}")
-                self._run_step(parts, self._make_fake_sampler(parts, short=length), regrade)
+                self._run_step(components, self._make_fake_sampler(components, short=length), regrade)
 
     def run_remaining_steps(self) -> None:
         """Custom code takes all remaining steps. If that takes too long, it takes ten that lead to the last."""
-        parts, last = self._small_batch_parts, self._job.real_steps
+        components, last = self._small_batch_components, self._job.real_steps
         deadline = time.monotonic() + TIME_LIMIT_S
         growth = MemoryGrowthMeter()
         while self._step_number < last and time.monotonic() < deadline:
             self._events.send("doing", f"step {self._step_number + 1}")
-            self._run_step(parts, self._make_fake_sampler(parts), force_mixed_verdicts)
+            self._run_step(components, self._make_fake_sampler(components), force_mixed_verdicts)
             growth.count_step()
         reached = self._step_number
         numbers = sorted({last * tenth // 10 for tenth in range(1, 11)})
@@ -207,7 +210,7 @@ class EdgeCaseRunner:
             if number > reached:
                 self._events.send("doing", f"step {number}, after skipping most steps since {reached}")
                 self._step_number = number - 1
-                self._run_step(parts, self._make_fake_sampler(parts), force_mixed_verdicts)
+                self._run_step(components, self._make_fake_sampler(components), force_mixed_verdicts)
                 growth.count_step()
         self._report_growth(growth)
         if reached < last:
@@ -216,7 +219,8 @@ class EdgeCaseRunner:
     def _report_growth(self, growth: MemoryGrowthMeter) -> None:
         steps = self._job.real_steps
         batch_ratio = (
-            self._parts.config.rollout.prompts_per_step / self._small_batch_parts.config.rollout.prompts_per_step
+            self._components.config.rollout.prompts_per_step
+            / self._small_batch_components.config.rollout.prompts_per_step
         )
         for kind, per_step in growth.growth_per_step().items():
             if not per_step:
@@ -235,7 +239,7 @@ class EdgeCaseRunner:
         record = TrialRecord(self._job.trial_path)
         shutil.rmtree(record.path / "checkpoints", ignore_errors=True)
         self._events.send("doing", f"checkpoint at step {self._step_number}")
-        saver = CheckpointSaver(self._parts, record, self._base, WeightAverage(None))
+        saver = CheckpointSaver(self._components, record, self._base, WeightAverage(None))
         saver.save_checkpoint(TrialProgress(step=self._step_number))
         saver.wait()
         return record.path / "checkpoints"
@@ -244,7 +248,7 @@ class EdgeCaseRunner:
         """Grades odd responses, and two ordinary ones to each held-out problem. Custom code gets all problems."""
         problems = list(self._data.evaluated)
         self._grade_texts([problems[0], self._data.training[0]], ODD_RESPONSES)
-        if has_custom_code(self._parts.config):
+        if has_custom_code(self._components.config):
             problems += self._data.training
         deadline = time.monotonic() + TIME_LIMIT_S
         for start in range(0, len(problems), GRADING_BATCH_SIZE):
@@ -255,7 +259,7 @@ class EdgeCaseRunner:
 
     def grade_power_towers(self) -> None:
         """Checks that custom grading does not hang on `POWER_TOWERS`. The built-in answer checker has a time limit."""
-        config = self._parts.config
+        config = self._components.config
         if not (
             modules_named_in_task_params(config.task)
             or any(key.startswith("task.") for key, _ in list_custom_code_settings(config))
@@ -273,7 +277,7 @@ class EdgeCaseRunner:
             for index, text in enumerate([*texts, f"\\boxed{{{problem.answer}}}"]):
                 group.append(replace(self._make_rollout(problem, text), sample_index=index))
             groups.append(group)
-        reject_guessed_verdicts(self._parts.grade_rollouts(groups, self._parts.config.trainer.steps))
+        reject_guessed_verdicts(self._components.grade_rollouts(groups, self._components.config.trainer.steps))
 
     def _make_rollout(self, problem: Problem, text: str) -> Rollout:
         """A response with this text. With turns or hooks, it is a real episode with this text in each turn."""
@@ -287,14 +291,14 @@ class EdgeCaseRunner:
         )
         return rollout
 
-    def _run_step(self, parts: TrialComponents, sampler: TrainingSampler, regrade: Regrade) -> None:
+    def _run_step(self, components: TrialComponents, sampler: TrainingSampler, regrade: Regrade) -> None:
         """Takes the next step. A step function's state must then survive a checkpoint."""
         self._step_number = min(self._step_number + 1, self._job.real_steps)
-        seed_global_rngs(parts.config, "step", self._step_number)
-        staged = replace(parts, generator=EpisodeSampler(sampler, self._rules), regrade=regrade)
+        seed_global_rngs(components.config, "step", self._step_number)
+        staged = replace(components, sampler=EpisodeSampler(sampler, self._rules), regrade=regrade)
         train_step(self._step_number, staged, TrialProgress(step=self._step_number - 1), lambda phase: None)
-        restore_step_state(parts, serialize_step_state(parts))
-        memory.measure_peak_memory(parts.config)  # a GPU's peak is the largest of these readings
+        restore_step_state(components, serialize_step_state(components))
+        memory.measure_peak_memory(components.config)  # a GPU's peak is the largest of these readings
 
 
 class _FixedBatchOrder(ProblemOrder):

@@ -72,7 +72,7 @@ class TokenReplaySampler:
 
     def __init__(
         self,
-        parts: TrialComponents,
+        components: TrialComponents,
         tokenizer: PreTrainedTokenizerBase,
         room: LengthLimits,
         tokens: Sequence[int],
@@ -80,7 +80,7 @@ class TokenReplaySampler:
         longest: int = 0,
         short: int = SHORT_RESPONSE_TOKENS,
     ) -> None:
-        self._parts = parts
+        self._components = components
         self._tokenizer = tokenizer
         self._limits = room
         self._tokens, self._eos_id = tokens, end
@@ -94,9 +94,9 @@ class TokenReplaySampler:
         for problem, prompt in zip(with_thinking_tags(self._tokenizer, problems, prompts), prompts, strict=True):
             for index in range(n):
                 rollouts.append(self._make_rollout(problem, tuple(prompt), index, len(rollouts)))
-        algorithm = self._parts.config.algorithm
+        algorithm = self._components.config.algorithm
         if algorithm.tis_clip is not None or algorithm.step is not None:  # these read the sampler's log-probabilities
-            scored = zip(rollouts, self._parts.engine.score(rollouts).logprobs, strict=True)
+            scored = zip(rollouts, self._components.engine.score(rollouts).logprobs, strict=True)
             rollouts = [replace(rollout, logprobs=tuple(logprobs.tolist())) for rollout, logprobs in scored]
         return [rollouts[start : start + n] for start in range(0, len(rollouts), n)]
 

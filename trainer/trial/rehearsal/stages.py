@@ -90,7 +90,7 @@ def run_start_stage(job: RehearsalJob, events: RehearsalEventWriter) -> None:
             _report_first_step(job, events, trial.compilation)
             (job.folder / CALLED_TOOLS_FILE).write_text("\n".join(trial.called_tools))
         with events.check("stop with a checkpoint"):
-            (job.folder / DIGEST_FILE).write_text(weights_digest(trial.parts))
+            (job.folder / DIGEST_FILE).write_text(weights_digest(trial.components))
             statuses.close()
             events.send_measurements(checkpoint_bytes=_folder_bytes(job.trial_path / "checkpoints"))
 
@@ -105,24 +105,24 @@ def run_resume_stage(job: RehearsalJob, events: RehearsalEventWriter) -> None:
             events.send_measurements(policy_bytes=_folder_bytes(job.trial_path / "policy"))
             checksums = {"policy": trial.last_weights}
             if (job.trial_path / AVERAGED_POLICY_DIR).is_dir():
-                checksums[AVERAGED_POLICY_DIR] = checksum_engine_weights(trial.parts.engine, job.config)
+                checksums[AVERAGED_POLICY_DIR] = checksum_engine_weights(trial.components.engine, job.config)
             (job.folder / CHECKSUMS_FILE).write_bytes(pickle.dumps(checksums))
         for line in TrialRecord(job.trial_path).environment().get(CODE_WARNINGS, ()):
             events.send("warning", line)
-        parts = trial.parts
+        components = trial.components
         _report_uncalled_tools(
-            parts, trial.called_tools | set((job.folder / CALLED_TOOLS_FILE).read_text().split()), events
+            components, trial.called_tools | set((job.folder / CALLED_TOOLS_FILE).read_text().split()), events
         )
         with events.check("record a gradient for the comparison with float32"):
-            problems = sorted(parts.order.batch(1), key=lambda problem: len(problem.prompt))[:2]
-            samples = [rollout for group in parts.generator.sample(problems, 2, 0) for rollout in group]
+            problems = sorted(components.order.batch(1), key=lambda problem: len(problem.prompt))[:2]
+            samples = [rollout for group in components.sampler.sample(problems, 2, 0) for rollout in group]
             close_episodes(rollout.episode for rollout in samples)
-            _write_probe(job, parts, samples)
+            _write_probe(job, components, samples)
         if job.config.model.lora_rank and job.config.rollout.backend is GeneratorBackend.vllm:
             with events.check("vLLM samples with a new, large adapter"):
-                _check_sampler_adapter(parts, samples[0].prompt_ids, events)
+                _check_sampler_adapter(components, samples[0].prompt_ids, events)
         with events.check("update on the longest sequences"):
-            edge_cases = EdgeCaseRunner(job, parts, _base_model_path(job), samples, events)
+            edge_cases = EdgeCaseRunner(job, components, _base_model_path(job), samples, events)
             edge_cases.update_on_longest()
         with events.check("sample the longest sequences next to the optimizer's state"):
             edge_cases.sample_longest()
@@ -170,7 +170,7 @@ class _RehearsalTrial(TrialCallback):
         self._job = job
         self._events = events
         self._is_small = is_small
-        self.parts: TrialComponents  # at their real size
+        self.components: TrialComponents  # at their real size
         self.expected_weights: str | None = None
         self.last_weights: WeightChecksums | None = None  # before the averaged weights replace them
         self.called_tools: set[str] = set()
@@ -197,11 +197,11 @@ class _RehearsalTrial(TrialCallback):
             yield from run_locked_trial(setup, callbacks=[self])
 
     def on_load(self, trial: RunningTrial) -> None:
-        parts = self.parts = trial.components
+        components = self.components = trial.components
         self._events.send_measurements(start_s=time.monotonic() - self._started_at)
-        self._events.send("attention", describe_attention(cast("ProbedEngine", parts.engine).policy))
+        self._events.send("attention", describe_attention(cast("ProbedEngine", components.engine).policy))
         self.compilation = CompileTimeMeter()  # `start_s` includes what was compiled so far
-        real = parts.config.evaluation
+        real = components.config.evaluation
         evaluation = replace(
             real,
             problems=min(real.problems, EVAL_PROBLEMS),
@@ -209,10 +209,12 @@ class _RehearsalTrial(TrialCallback):
             final_problems=min(real.final_problems or EVAL_PROBLEMS, EVAL_PROBLEMS),
             final_k=None if real.final_k is None else min(real.final_k, EVAL_RESPONSES),
         )
-        if has_custom_code(parts.config):  # an advantage function also gets the groups of evaluations
+        if has_custom_code(components.config):  # an advantage function also gets the groups of evaluations
             evaluation = replace(evaluation, k=real.k)
-        parts = replace(parts, config=replace(parts.config, evaluation=evaluation))
-        trial.components = replace(with_small_batch(parts) if self._is_small else parts, regrade=self._on_groups)
+        components = replace(components, config=replace(components.config, evaluation=evaluation))
+        trial.components = replace(
+            with_small_batch(components) if self._is_small else components, regrade=self._on_groups
+        )
 
     def _on_groups(self, groups: list[Group]) -> list[Group]:
         reject_guessed_verdicts(groups)
@@ -223,27 +225,29 @@ class _RehearsalTrial(TrialCallback):
         self._events.send("doing", f"step {step}: {phase}" if step else phase)
         self.compilation.begin_phase(phase)
         if phase.startswith(SAVING_PHASE):
-            self.last_weights = checksum_engine_weights(self.parts.engine, self._job.config)
+            self.last_weights = checksum_engine_weights(self.components.engine, self._job.config)
         if step and self.expected_weights is not None:
             if step <= self._job.pause:
                 raise RehearsalError("the trial began again, because its checkpoint cannot be read")
-            if weights_digest(self.parts) != self.expected_weights:
+            if weights_digest(self.components) != self.expected_weights:
                 raise RehearsalError("the resumed trial has other weights than the one that wrote the checkpoint")
             self.expected_weights = None
 
 
-def _write_probe(job: RehearsalJob, parts: TrialComponents, samples: Sequence[Rollout]) -> None:
-    assert isinstance(parts.generator, EpisodeSampler)
+def _write_probe(job: RehearsalJob, components: TrialComponents, samples: Sequence[Rollout]) -> None:
+    assert isinstance(components.sampler, EpisodeSampler)
     kl_loss_coef = max(variant.algorithm.kl_loss_coef for variant in job.variants.values())
-    config = replace(parts.config, algorithm=replace(parts.config.algorithm, kl_loss_coef=kl_loss_coef))
-    batch = build_probe_batch(samples, parts.generator.rules.eos_ids[0], config)
-    probe = probe_engine(cast("ProbedEngine", parts.engine), parts.config, batch)
+    config = replace(components.config, algorithm=replace(components.config.algorithm, kl_loss_coef=kl_loss_coef))
+    batch = build_probe_batch(samples, components.sampler.rules.eos_ids[0], config)
+    probe = probe_engine(cast("ProbedEngine", components.engine), components.config, batch)
     (job.folder / PROBE_FILE).write_bytes(pickle.dumps(probe))
 
 
-def _check_sampler_adapter(parts: TrialComponents, prompt: tuple[int, ...], events: RehearsalEventWriter) -> None:
-    assert isinstance(parts.generator, EpisodeSampler)
-    ranks = compare_large_adapter(cast("ProbedEngine", parts.engine), parts.generator.generator, parts.config, prompt)
+def _check_sampler_adapter(components: TrialComponents, prompt: tuple[int, ...], events: RehearsalEventWriter) -> None:
+    assert isinstance(components.sampler, EpisodeSampler)
+    ranks = compare_large_adapter(
+        cast("ProbedEngine", components.engine), components.sampler.sampler, components.config, prompt
+    )
     events.send_measurements(
         adapter_logprob_difference=max(rank.difference for rank in ranks),
         adapter_logprob_effect=min(rank.effect for rank in ranks),
@@ -254,9 +258,11 @@ def _check_sampler_adapter(parts: TrialComponents, prompt: tuple[int, ...], even
         events.send("not_checked", "whether vLLM uses the adapter, because rounding hides its effect on this model")
 
 
-def _report_uncalled_tools(parts: TrialComponents, called: set[str], events: RehearsalEventWriter) -> None:
+def _report_uncalled_tools(components: TrialComponents, called: set[str], events: RehearsalEventWriter) -> None:
     """Warns of tools that no step has called. Only the warning names them, and its text stays out of the report."""
-    offered = [schema.get("function", schema)["name"] for schema in load_tool_schemas(parts.task, parts.config.task)]
+    offered = [
+        schema.get("function", schema)["name"] for schema in load_tool_schemas(components.task, components.config.task)
+    ]
     if uncalled := [name for name in offered if name not in called]:
         events.send_measurements(uncalled_tools=len(uncalled))
         events.send("warning", f"no training step called these tools, so they were not tested: {', '.join(uncalled)}")

@@ -117,11 +117,13 @@ UPDATES = {
 @pytest.mark.parametrize("settings", [(), ("model.lora_rank=4", "engine.gradient_checkpointing=true")], ids=len)
 def test_the_parts_sum_to_the_clipped_gradients_of_the_trainer(settings, laboratory):
     lab = laboratory(UPDATES, *settings)
-    batch, engine = lab.make_batch(0), lab.parts.engine
+    batch, engine = lab.make_batch(0), lab.components.engine
     found, scores = lab.measure_gradients(batch), engine.score([it for group in batch.groups for it in group.rollouts])
     assert min(found.counts) > 0
     for name, config in lab.source.variants.items():
-        credits = compute_advantages(batch.groups, config.algorithm, derive_seed(batch.parts.config.seed, "assign", 3))
+        credits = compute_advantages(
+            batch.groups, config.algorithm, derive_seed(batch.components.config.seed, "assign", 3)
+        )
         each = [
             torch.cat([it.flatten() for it in engine.gradient(mini, scores, config.algorithm).values()])
             for mini in split_into_mini_batches(batch.groups, credits, config.trainer.updates_per_step)
@@ -157,14 +159,16 @@ def test_a_small_real_update_has_the_predicted_effect(quantity, sign, settings, 
     )
 
     def level():
-        rollouts = [it for group in lab.parts.generator.sample(lab.parts.order.problems, 128, 0) for it in group]
+        rollouts = [
+            it for group in lab.components.sampler.sample(lab.components.order.problems, 128, 0) for it in group
+        ]
         entropies = [each for it in rollouts for each in it.entropies]
         return fmean(entropies) if quantity == ENTROPY else len(entropies) / len(rollouts)
 
-    before, weights = level(), [*trainable_parameters(lab.parts.engine.policy).values()]
+    before, weights = level(), [*trainable_parameters(lab.components.engine.policy).values()]
     for weight, change in zip(weights, updates.whole.mean(0).split([it.numel() for it in weights]), strict=True):
         weight.data += change.view_as(weight)
-    lab.parts.generator.load_weights(lab.parts.engine.weights())
+    lab.components.sampler.load_weights(lab.components.engine.weights())
     assert sign * predicted.value > 0
     assert 0.3 < (level() / before - 1) / predicted.value < 3
 

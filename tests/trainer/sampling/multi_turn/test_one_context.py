@@ -61,7 +61,7 @@ def test_all_consumers_agree_with_plain_code(counter, runs, bases_dir, seed):
     ]
     model = plain_model(ensure_base_model(compose(settings), bases_dir))
     with minrl.open_step(settings, runs_dir=runs) as step:
-        tokenizer, parts = step.tokenizer, step._parts
+        tokenizer, parts = step.tokenizer, step._components
 
         def check(rollout, *claimed_logprobs):
             tokens, mask = rebuild(tokenizer, rollout, stops)
@@ -107,7 +107,7 @@ def test_all_consumers_agree_with_plain_code(counter, runs, bases_dir, seed):
         # Evaluations, explanations and reward functions.
         batch = SharedBatch(parts, step.number)
         explained = [rollout for group in batch.draw(step.batch, 2, seed) for rollout in group.rollouts]
-        evaluated = make_evaluation_sampler(parts.generator, parts.config, tokenizer).sample(step.batch, 2, seed)
+        evaluated = make_evaluation_sampler(parts.sampler, parts.config, tokenizer).sample(step.batch, 2, seed)
         REWARDED.clear()
         grade_rollouts(parts.task, evaluated, TaskConfig(reward=f"{__name__}:record_reward"))
         assert flat(evaluated) == explained
