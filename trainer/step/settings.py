@@ -10,8 +10,8 @@ from typing import Any
 
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
+from minrl.trainer.config.algorithm_rules import find_algorithm_errors
 from minrl.trainer.config.choices import Schedule
-from minrl.trainer.config.validate import find_algorithm_errors
 from minrl.trainer.step.response import require_finite_float
 
 ASSIGN_SETTINGS = (

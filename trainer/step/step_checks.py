@@ -12,9 +12,9 @@ import torch
 from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm.smoke_test import check_loss_independence
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
+from minrl.trainer.config.algorithm_rules import GROUP_BASELINES
 from minrl.trainer.config.choices import Baseline, Normalize, Objective, Rejected, Sign
 from minrl.trainer.config.required_passes import needs_old_logprobs
-from minrl.trainer.config.validate import GROUP_BASELINES
 from minrl.trainer.custom_code.static_analysis import names_used_by_custom_code
 from minrl.trainer.rollout import Problem
 from minrl.trainer.step.components import TrialComponents
