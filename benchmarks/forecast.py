@@ -140,7 +140,7 @@ def _differs_in_update(config: TrialConfig, baseline: TrialConfig) -> bool:
 
 def measure_with_accuracy_probe(lab: GradientLab, batch: SharedBatch) -> BatchGradients:
     """Adds the gradient of held-out accuracy to the probes."""
-    config, heldout = batch.parts.config, list(batch.parts.task.heldout())
+    config, heldout = batch.components.config, list(batch.components.task.heldout())
     problems = random.Random(config.seed).sample(heldout, min(len(heldout), config.rollout.prompts_per_step))
     groups = batch.draw(problems, HELD_OUT_RESPONSES, config.seed)
     slopes = compute_score_function_slopes(

@@ -184,9 +184,8 @@ class CommandAdvisor:
         source = self.find_extendable_sweep(verdict)
         if source is None or source.looks or "trials" not in (source.plan or {}):
             return False
-        trials = source.cached(
-            (CommandAdvisor, get_trial_states), lambda: get_trial_states(source)
-        )  # it reads all metrics
+        # It reads all metrics.
+        trials = source.cached((CommandAdvisor, get_trial_states), lambda: get_trial_states(source))
         return bool(
             set(trials.loc[trials["standing"].isin(_UNFINISHED), "variant"]) & self._list_claim_variants(verdict.claim)
         )

@@ -33,10 +33,8 @@ from minrl.analysis.statistics.power import (
 from minrl.core import keys
 
 CANDIDATE_K = (4, 16, REEVALUATION_K, 256)  # responses to each problem
-REEVALUATED_ENDPOINTS = (
-    *END_SCORE_ALIASES,
-    *FINAL_EVAL_ENDPOINTS,
-)  # endpoints that `minrl reevaluate` makes more precise
+# Endpoints that `minrl reevaluate` makes more precise.
+REEVALUATED_ENDPOINTS = (*END_SCORE_ALIASES, *FINAL_EVAL_ENDPOINTS)
 # A standard deviation, in relevant differences. It is so large that the units needed are proportional to the variance.
 _LARGE_SD = 10.0
 

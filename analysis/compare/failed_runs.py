@@ -12,24 +12,11 @@ from itertools import compress
 import numpy as np
 
 from minrl.analysis.compare.compared_sides import ComparedSides
-from minrl.analysis.compare.estimator import (
-    Doubt,
-    SensitivityCase,
-)
-from minrl.analysis.compare.selection import (
-    PairKey,
-    RunIdsByPair,
-)
-from minrl.analysis.compare.unit_differences import (
-    average_by_unit,
-    average_side,
-    build_unpaired_samples,
-)
+from minrl.analysis.compare.estimator import Doubt, SensitivityCase
+from minrl.analysis.compare.selection import PairKey, RunIdsByPair
+from minrl.analysis.compare.unit_differences import average_by_unit, average_side, build_unpaired_samples
 from minrl.analysis.measures.collapses import CollapseDetector
-from minrl.analysis.measures.endpoints import (
-    WINDOW_SHARE,
-    late_mean,
-)
+from minrl.analysis.measures.endpoints import WINDOW_SHARE, late_mean
 from minrl.analysis.measures.headlines import is_higher_better
 from minrl.analysis.measures.shared_steps import measure_at_shared_steps
 
@@ -62,9 +49,8 @@ def impute_failed_pairs(compared: ComparedSides, differences: Mapping[PairKey, f
                 first = [imputed.get(run, by_run.get(run, np.nan)) for run in lows]
                 second = [imputed.get(run, by_run.get(run, np.nan)) for run in highs]
                 lead = average_side(first, low_weights) - average_side(second, high_weights)
-                if (
-                    compared.request.measured.unit != compared.endpoint.unit
-                ):  # a step at which curves cross has no sides
+                if compared.request.measured.unit != compared.endpoint.unit:
+                    # A step at which curves cross has no sides.
                     lead = min(0.0, *(sign * value for value in differences.values()))
                 worst[pair_key] = float(np.fmin(lead, worst.get(pair_key, np.nan)))
                 is_changed = True

@@ -177,9 +177,8 @@ def _build_title_annotations(figure: SubplotGrid, titles: Sequence[str], size: f
 def make_base_layout(font: float) -> PlotlyDict:
     """What the layouts of all figures have in common."""
     return {
-        "template": merge_properties(
-            {}, {"layout": {"xaxis": _AXIS_STYLE, "yaxis": _AXIS_STYLE}}
-        ),  # a copy; it replaces Plotly's own
+        # A copy; it replaces Plotly's own.
+        "template": merge_properties({}, {"layout": {"xaxis": _AXIS_STYLE, "yaxis": _AXIS_STYLE}}),
         "font": {"family": FONT_FAMILY, "size": font, "color": TEXT_COLOUR},
         "modebar": {"orientation": "v", "remove": _REMOVED_BUTTONS},
     }

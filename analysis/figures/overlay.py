@@ -32,11 +32,8 @@ MAX_SERIES = 3  # series that can be distinguished if each has two lines in a pa
 PAPER_PAIR = ("raftpp", "grpo")
 SECONDARY_DASH = "dot"
 OVERLAY_TITLES = ("Accuracy and entropy", "Accuracy and KL to the base")
-DUAL_AXIS_LAYOUT: PlotlyDict = {
-    "secondary_y": True,
-    "horizontal_spacing": 0.17,
-    "right": 24,
-}  # arguments for `make_subplot_grid`
+# Arguments for `make_subplot_grid`.
+DUAL_AXIS_LAYOUT: PlotlyDict = {"secondary_y": True, "horizontal_spacing": 0.17, "right": 24}
 SECONDARY_AXIS_STYLE: PlotlyDict = {"secondary_y": True, "showgrid": False, "rangemode": "tozero", "tickmode": "auto"}
 
 

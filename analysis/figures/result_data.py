@@ -245,9 +245,8 @@ def _rank_variants_by_endpoint(
         main = main | rank_variants_by_endpoint(comparisons, against, default_endpoints) | main
     if BENCHMARK_MEAN in main:
         return main
-    return (
-        main | rank_variants_by_endpoint(comparisons, against, sets) | main
-    )  # the main endpoints stay first and keep their values
+    # The main endpoints stay first and keep their values.
+    return main | rank_variants_by_endpoint(comparisons, against, sets) | main
 
 
 def _build_ranked_rows(

@@ -24,9 +24,8 @@ import numpy.typing as npt
 
 from minrl.analysis.runs.stores.history import Floats, Ints
 
-MetricChunk = tuple[
-    str, Ints, Ints, Floats
-]  # many values of a metric: its name, their positions in the log, steps, values
+# Many values of a metric: its name, their positions in the log, steps, values.
+MetricChunk = tuple[str, Ints, Ints, Floats]
 StepSeries = tuple[Ints, Floats]  # steps [n], sorted and without duplicates, and their values [n]
 FileProgress = Callable[[int, int], None]  # arguments: files read so far, files to read
 

@@ -193,9 +193,8 @@ def _shorten_source_name(source: str, experiment: str | None) -> str:
     if _is_url(source):
         return experiment or re.split("[/?#]", redact_credentials(source).partition("?")[0].rstrip("/"))[-1]
     path = Path(os.path.abspath(parse_user_path(source, "SOURCE")))
-    path = next(
-        parent for parent in (path, *path.parents) if "*" not in str(parent) or parent.exists()
-    )  # above a pattern
+    # For a pattern, take the folder above it.
+    path = next(parent for parent in (path, *path.parents) if "*" not in str(parent) or parent.exists())
     path = path.parent if path.name == STUDY_FILE_NAME else path
     return path.name if path.is_dir() else Path(path.name.removesuffix(".gz")).stem
 

@@ -255,9 +255,8 @@ def infer_better_direction(endpoint: Endpoint) -> int:
     if endpoint.parts:
         return min(map(infer_better_direction, endpoint.part_endpoints))
     words = split_into_word_set(endpoint.key)
-    if words & _LOWER_IS_BETTER or any(
-        word.startswith(_LOWER_IS_BETTER_STEMS) for word in words
-    ):  # in `loss_reduction` or `no_error_rate`, another word may reverse the meaning
+    if words & _LOWER_IS_BETTER or any(word.startswith(_LOWER_IS_BETTER_STEMS) for word in words):
+        # In `loss_reduction` or `no_error_rate`, another word may reverse the meaning.
         return 0 if words & (_REVERSING | _DERIVED | {"std", "stderr", "reward", "rewards"}) else -1
     if words & _REWARD and words & _SHARE - {"at"} and _extract_subset_words(endpoint.key) and not words & _ACCURACY:
         return 0  # how often something happens to a reward, as in `zero_reward_rate`
@@ -295,9 +294,10 @@ def choose_primary_endpoints(runs: Runs) -> list[str]:
     ] or _list_result_metrics(runs)
     if (end := choose_main_endpoint(runs.logged)) in result_metrics:
         return [end]
+    # Columns that sum up the others, such as ``Average``.
     overall = [
         name for name in result_metrics if split_into_word_set(name) & _OVERALL and not _extract_subset_words(name)
-    ]  # such as ``Average``
+    ]
     single = [names for names in (result_metrics, overall) if len(names) == 1 and not list_post_filter_metrics(runs)]
     return _select_most_informative(_classify_metrics(runs, result_metrics)) or next(iter(single), [])
 

@@ -84,9 +84,8 @@ class RunHistories:
         length = np.nan_to_num(
             np.where(properties["planned"] > 0, properties["planned"], np.nanmax(properties["max"], initial=0))
         )
-        self._is_base = (
-            properties["is_imported"] & properties["is_untrained"]
-        )  # it has no length: its values apply to every step
+        # An imported base model has no length: its values apply to every step.
+        self._is_base = properties["is_imported"] & properties["is_untrained"]
         is_complete = is_done & ~np.isnan(properties["max"]) & ~self._is_base
         self._length: Ints = np.where(is_complete & properties["is_imported"], properties["max"], length).astype(
             np.int64

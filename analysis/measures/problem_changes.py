@@ -35,9 +35,8 @@ class ChangedProblems:
 def find_changes_over_training(solved: pd.DataFrame) -> ChangedProblems:
     """Compares the last evaluation with the first. `solved` has the recorded results of one grid cell."""
     first, last = (solved[solved["step"] == step] for step in (solved["step"].min(), solved["step"].max()))
-    return _find_changed_problems(
-        last, first.merge(last[_RUN_COLUMNS].drop_duplicates())
-    )  # only runs that have reached the last step
+    # Only runs that have reached the last step.
+    return _find_changed_problems(last, first.merge(last[_RUN_COLUMNS].drop_duplicates()))
 
 
 def find_changes_between_variants(solved: pd.DataFrame, other: pd.DataFrame) -> ChangedProblems:

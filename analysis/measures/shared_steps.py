@@ -90,9 +90,8 @@ def _measure_runs_separately(
         last_values = _find_last_values(curves.values, used).tolist()
         for index, row in enumerate(rows.tolist()):
             if not isnan(values[row]):
-                steps = (
-                    ends[[row]] if is_single[row] else curves.steps[used[index]]
-                )  # `RunHistories` moves final results
+                # `RunHistories` moves final results.
+                steps = ends[[row]] if is_single[row] else curves.steps[used[index]]
                 run = histories.run_ids[row]
                 measured[run] = RunMeasurement(values[row], steps, 0, last_values[index])
                 curve_rows[run] = (curves, index)

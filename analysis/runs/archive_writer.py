@@ -252,9 +252,8 @@ def _write_zip(path: Path, members: Mapping[str, bytes], replace: bool) -> None:
     try:
         with atomic_path(path, replace) as temporary, zipfile.ZipFile(temporary, "w") as archive:
             for name, content in members.items():
-                compression = (
-                    zipfile.ZIP_DEFLATED if name == MANIFEST_FILE else zipfile.ZIP_STORED
-                )  # parquet is compressed
+                # Parquet is compressed.
+                compression = zipfile.ZIP_DEFLATED if name == MANIFEST_FILE else zipfile.ZIP_STORED
                 member = zipfile.ZipInfo(name, _ZIP_EPOCH)
                 member.external_attr = 0o644 << 16
                 archive.writestr(member, content, compression)

@@ -56,11 +56,8 @@ MAX_LISTED_DIFFERENCES = 12
 _MODEL_KEY = "model.path"
 _COMMAND_KEY = "program.command"
 _HELDOUT = "heldout"
-_DATA_PREFIXES = (
-    "task.",
-    "evaluation.",
-    "*",
-)  # a study of these settings may have several numbers of held-out problems
+# A study of these settings may have several numbers of held-out problems.
+_DATA_PREFIXES = ("task.", "evaluation.", "*")
 
 
 @dataclass(frozen=True)

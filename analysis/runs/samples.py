@@ -9,12 +9,8 @@ import pandas as pd
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.step_tables import StepSelector, read_step_tables
 
-SAMPLES_FOLDER, SOLVED_FOLDER, FINAL_FOLDER, AVERAGED_FOLDER = (
-    "samples",
-    "eval",
-    "final",
-    "averaged",
-)  # folders of a run's artifacts
+# Folders of a run's artifacts.
+SAMPLES_FOLDER, SOLVED_FOLDER, FINAL_FOLDER, AVERAGED_FOLDER = ("samples", "eval", "final", "averaged")
 
 
 def read_samples(

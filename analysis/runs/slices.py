@@ -145,9 +145,8 @@ def parse_assignments(assignments: Sequence[str]) -> dict[str, Any]:
             raise ConfigError(f"{assignment!r} is not KEY=VALUE: write it like rollout.n=4")
         try:
             parsed = parse_yaml(value)
-            values[key] = (
-                parsed if format_scalar(value) == value else value
-            )  # 1.10 may be a version, see `resolve_setting_value`
+            # 1.10 may be a version, see `resolve_setting_value`.
+            values[key] = parsed if format_scalar(value) == value else value
         except LimitError as error:
             raise LimitError(f"{key}: {error}") from error
         except ConfigError as error:

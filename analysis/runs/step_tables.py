@@ -155,9 +155,8 @@ def _iter_table_readers(
 def _iter_store_readers(
     folder: str, runs: Runs, rows: Sequence[RunColumns]
 ) -> Iterator[tuple[RunColumns, ReadersByStep]]:
-    rows = [
-        row for row in rows if not row["run_id"].endswith(UNTRAINED_SUFFIX)
-    ]  # the store has no copies of the untrained model
+    # The store has no copies of the untrained model.
+    rows = [row for row in rows if not row["run_id"].endswith(UNTRAINED_SUFFIX)]
     remote_runs: dict[str, tuple[RunStore, StoredRun]] = {}
     if remote := [row["run_id"] for row in rows if row["run_id"] not in runs.folders]:
         store = open_store(runs.source)

@@ -43,9 +43,8 @@ def overview(session: DashboardSession) -> dict[str, Any]:
     compared_sections = panels[:1] if is_imported(runs) else [section[:NUM_DIFFERENCE_PANELS] for section in panels[:2]]
     counts = runs.runs["point"].value_counts()
     health_sections = build_health_sections(runs.logged)
-    with_spikes = {
-        panel["metric"] for section in health_sections for panel in section["panels"]
-    }  # which must stay visible
+    # The spikes of these metrics must stay visible.
+    with_spikes = {panel["metric"] for section in health_sections for panel in section["panels"]}
     noisy = {panel["metric"] for section in panels for panel in section if not panel["markers"]} - with_spikes
     return {
         "title": session.title,

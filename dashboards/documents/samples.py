@@ -66,9 +66,8 @@ def _group_responses_by_problem(snapshot: RunsSnapshot, seed: int, step: int, fi
         _compute_accuracy_by_problem(_read_responses(snapshot, seed, first_step)),
     )
     problems: dict[str, dict[str, Any]] = {}
-    for row in _round_float_columns(table).to_dict(
-        "records"
-    ):  # one pass, because a data frame for each group takes seconds
+    for row in _round_float_columns(table).to_dict("records"):
+        # One pass, because a data frame for each group takes seconds.
         problem_id, cell = str(row["problem_id"]), str(row["point"])
         new_problem = {"id": problem_id, "prompt": _format_prompt(row), "answer": str(row["answer"]), "groups": {}}
         groups = problems.setdefault(problem_id, new_problem)["groups"]

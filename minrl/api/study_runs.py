@@ -48,6 +48,5 @@ class StudyRuns:
 
     @cached_property
     def _pooled(self) -> Runs:
-        return pool_sweeps(
-            self._sources, accept=True
-        )  # different models only cause a warning here; `compare` rejects them
+        # Different models only cause a warning here; `compare` rejects them.
+        return pool_sweeps(self._sources, accept=True)

@@ -66,9 +66,8 @@ def print_single_change_pairs(comparisons: Comparisons, markdown: bool, metrics:
             bool(metrics),
         )
         return
-    if no_pairs_reason is None and all(
-        pair.together for pair in list_ablation_pairs(comparisons.runs)
-    ):  # as with unrelated methods
+    if no_pairs_reason is None and all(pair.together for pair in list_ablation_pairs(comparisons.runs)):
+        # This happens with unrelated methods.
         print_all_differences(
             comparisons,
             compare_with_baseline(comparisons, choose_baseline(comparisons.runs)),

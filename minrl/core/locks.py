@@ -18,12 +18,8 @@ except ImportError:  # on Windows, where minrl only reads results
 else:
     HAS_LOCKS = True
 
-_UNSUPPORTED_ERRNOS = (
-    errno.ENOLCK,
-    errno.ENOTSUP,
-    errno.ENOSYS,
-    errno.EINVAL,
-)  # Lustre with noflock, NFS without lockd
+# Lustre with noflock, NFS without lockd.
+_UNSUPPORTED_ERRNOS = (errno.ENOLCK, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL)
 MOUNTS = Path("/proc/self/mountinfo")
 # Mount options with which `flock` succeeds, but other machines do not see the lock (Lustre, GFS2, NFS, SMB).
 _LOCAL_LOCK_OPTIONS = ("localflock", "localflocks", "nolock", "local_lock=all", "local_lock=flock", "nobrl")

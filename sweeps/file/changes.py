@@ -92,9 +92,8 @@ def apply_sweep_changes(spec: SweepSpec, changes: SweepChanges) -> tuple[SweepSp
     spec = replace(spec, scale=scale or spec.scale)
     if is_rescaled:
         spec = _adapt_to_scale(spec, original_scale, settings, notes)
-    replaced_keys = {
-        override_key(setting) for setting in settings if not setting.endswith("}")
-    }  # dictionaries are merged
+    # Dictionaries are merged.
+    replaced_keys = {override_key(setting) for setting in settings if not setting.endswith("}")}
     file_overrides = [override for override in spec.overrides if override_key(override) not in replaced_keys]
     trusted_code = replace(spec, overrides=tuple(settings), variants={}, axes={}).code_names  # so the user trusts it
     spec = replace(

@@ -147,10 +147,8 @@ def _find_local_copy(folders: Sequence[Path], dataset: RequiredDataset) -> str |
     names |= {name + _normalize_name(dataset.split) for name in names}
     entries = [entry for folder in folders for entry in sorted(folder.iterdir()) if read_manifest(entry) is None]
     matches = [entry for entry in entries if _normalize_name(entry.name.partition(".")[0]) in names]
-    other_sets = set(PUBLISHED_DATASETS) - {
-        dataset.kind,
-        dataset.folder.name,
-    }  # two versions can share a repository's name
+    # Two versions can share a repository's name.
+    other_sets = set(PUBLISHED_DATASETS) - {dataset.kind, dataset.folder.name}
     matches = [entry for entry in matches if entry.name.partition(".")[0] not in other_sets] or matches
     if len(matches) > 1:
         name = dataset.folder.name

@@ -16,10 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from minrl.core.code_copy import (
-    CodeCopy,
-    read_from_copy,
-)
+from minrl.core.code_copy import CodeCopy, read_from_copy
 from minrl.core.errors import ConfigError, MissingError, did_you_mean
 from minrl.core.files import RUNS_FORMAT_VERSION
 from minrl.core.values import format_scalar
@@ -83,10 +80,7 @@ class _GridCellConfigs:
 
 
 def expand_to_trials(
-    spec: SweepSpec,
-    seeds: Iterable[int] | None = None,
-    missing: list[str] | None = None,
-    runs_dir: Path | None = None,
+    spec: SweepSpec, seeds: Iterable[int] | None = None, missing: list[str] | None = None, runs_dir: Path | None = None
 ) -> list[PlannedTrial]:
     """All trials of a sweep, for the seeds of its file or for `seeds`.
 
@@ -196,9 +190,8 @@ def _build_grid_cells(
                 axis_overrides = [format_override(key, value) for key, value in axes.items()]
                 configs = compose_for_seeds([*common, *overrides, *axis_overrides, *settings], seeds)
                 config = configs[seeds[0]]  # seeds differ in nothing that is checked
-                reject_unused_overrides(
-                    list(spec.axes), find_unused_settings(config)
-                )  # an axis that nothing reads would change nothing
+                # An axis that nothing reads would change nothing.
+                reject_unused_overrides(list(spec.axes), find_unused_settings(config))
                 _check_or_collect_missing(
                     partial(check_task_code_allowed, config.task, spec.allowed_code, spec.folder), missing
                 )
@@ -282,9 +275,8 @@ def _build_custom_trainer_cells(
             try:
                 configs = external.build_configs_by_seed(program, settings, {}, resources, seeds, spec.stop)
                 for command in (program.command, program.resume, program.evaluate):
-                    external.format_shell_command(
-                        command, configs[seeds[0]], variant, folder
-                    )  # rejects what cannot be passed
+                    # Rejects what cannot be passed.
+                    external.format_shell_command(command, configs[seeds[0]], variant, folder)
             except ConfigError as error:
                 raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
             yield _GridCellConfigs(
@@ -345,9 +337,8 @@ def find_differing_settings(trials: Sequence[PlannedTrial]) -> dict[str, dict[st
     }
     names = sorted({key for row in rows.values() for key in row} - {TRUNKS_KEY})
     differing = [key for key in names if len({repr(row.get(key)) for row in rows.values()}) > 1]
-    format_setting = (
-        format_scalar if trials[0].config.program.command is None else str
-    )  # a command gets its values as text
+    # A command gets its values as text.
+    format_setting = format_scalar if trials[0].config.program.command is None else str
     return {label: {key: format_setting(row.get(key)) for key in differing} for label, row in rows.items()}
 
 

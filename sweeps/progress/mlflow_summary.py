@@ -20,11 +20,7 @@ from minrl.sweeps.planning.recorded_settings import read_planned_configs
 from minrl.sweeps.planning.trials import PlannedTrial, find_differing_settings
 from minrl.sweeps.progress.history import read_notes
 from minrl.sweeps.progress.late_metrics import HELD_OUT_PREFIX, LateMeansByLabel, compute_late_means
-from minrl.sweeps.progress.table import (
-    describe_trials_not_done,
-    format_settings_by_variant,
-    format_state_counts,
-)
+from minrl.sweeps.progress.table import describe_trials_not_done, format_settings_by_variant, format_state_counts
 from minrl.sweeps.progress.variant_scores import measure_variant_scores
 from minrl.trainer.records.directory import TrialIdentity
 from minrl.trainer.records.tracking.annotations import compute_checksum, escape_markup, format_code_block
@@ -59,10 +55,7 @@ def build_mlflow_summary(rows: Sequence[TrialRow], plan: Mapping[str, Any], verd
     if means:
         heading, *table = _format_means_table(late, describe_trials_not_done(rows))
         heading = rename_accuracy(heading, {key for row in rows for key in row.metrics})
-        parts += [
-            "Means over the last quarter of the steps:",
-            "\n".join([heading, *table]),
-        ]
+        parts += ["Means over the last quarter of the steps:", "\n".join([heading, *table])]
     if "settings" in plan:  # the plans of early releases lack them
         differing = _format_differing_settings(_find_differing_settings(rows, plan))
         parts += ["What differs:", "\n".join(_truncate_lines([f"- {line}" for line in differing]))]
@@ -122,11 +115,8 @@ def _build_means_row(
 ) -> list[Cell]:
     seeds = str(max(map(len, metrics.values()), default=0)) + (f" ({mark})" if mark else "")
     cells = [_format_mean(key, statistics.fmean(metrics[key])) if key in metrics else "-" for key in logged]
-    return [
-        StyledText(escape_markup(label), "markdown"),
-        seeds,
-        *cells,
-    ]  # `escape_markup` also prevents mentions and bare links
+    # `escape_markup` also prevents mentions and bare links.
+    return [StyledText(escape_markup(label), "markdown"), seeds, *cells]
 
 
 def _format_mean(key: str, mean: float) -> str:

@@ -84,9 +84,8 @@ class _IncrementalMirror:
                 return
             files = set(self._record.artifacts())
             if self._mirror is None or offset < self._metrics_offset or not (self._record.path / MIRROR_FILE).exists():
-                self._mirror = MlflowMirror(
-                    self._tracking, TrialRecord(self._record.path)
-                )  # sends everything written so far
+                # Sends everything written so far.
+                self._mirror = MlflowMirror(self._tracking, TrialRecord(self._record.path))
             else:
                 for line in lines:
                     self._mirror.log(line)

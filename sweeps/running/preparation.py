@@ -156,9 +156,8 @@ class Submission:
         inputs = SubmittedInputs(self.sweep_dir, spec.folder, history)
         trials = expand_to_trials(spec, self._list_seeds(), missing, self.runs_dir)
         recorded_dir = self.sweep_dir
-        if (
-            self.confirms is not None and read_plan(recorded_dir) is None
-        ):  # it starts with the settings of the first sweep
+        if self.confirms is not None and read_plan(recorded_dir) is None:
+            # It starts with the settings of the first sweep.
             recorded_dir = self.runs_dir / self.confirms.sweep
         trials = apply_recorded_settings(spec, trials, recorded_dir, inputs)
         if self.reuse and read_plan(recorded_dir) is None and not has_cleaning_override(self.spec):

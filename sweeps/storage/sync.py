@@ -19,19 +19,11 @@ from minrl.trainer.records.stop_request import STOP_FILE as TRIAL_STOP_FILE
 log = logging.getLogger(__name__)
 
 SYNC_INTERVAL_S = 2.0
-LARGE_FOLDERS = (
-    "checkpoints",
-    "policy",
-    POLICIES_DIR,
-    "output",
-    "abandoned",
-)  # folders that are fetched only at the end
+# Folders that are fetched only at the end.
+LARGE_FOLDERS = ("checkpoints", "policy", POLICIES_DIR, "output", "abandoned")
 LOGS_DIR = "sweep-logs"  # each runner sends its own log
-LOCAL_ONLY_FOLDERS = (
-    LOGS_DIR,
-    "figures",
-    "explain",
-)  # subfolders that are not synchronised, because only the driver's machine uses them
+# Subfolders that are not synchronised, because only the driver's machine uses them.
+LOCAL_ONLY_FOLDERS = (LOGS_DIR, "figures", "explain")
 
 
 class StorageSync:

@@ -116,9 +116,8 @@ def config_from_dict(content: Mapping[str, Any]) -> TrialConfig:
     """The inverse of `config_to_dict`, for recorded configurations. Raises `ConfigError` for invalid content."""
     program = content.get("program") if isinstance(content, Mapping) else None
     if isinstance(program, Mapping) and isinstance(values := program.get("values"), Mapping) and values:
-        config = config_from_dict(
-            {**content, "program": {**program, "values": {}}}
-        )  # OmegaConf would read ${...} and ???
+        # OmegaConf would read ${...} and ??? in the values.
+        config = config_from_dict({**content, "program": {**program, "values": {}}})
         return replace(config, program=replace(config.program, values={str(k): str(v) for k, v in values.items()}))
     _check_no_interpolation(str(content), "the recorded configuration")
     content = dict(content)  # a damaged file may contain only text
@@ -207,9 +206,8 @@ def _compose_dict_config(overrides: Sequence[str]) -> DictConfig:
     except OmegaConfBaseException as error:
         raise ConfigError(_format_omegaconf_error(error)) from error
     if content.model.lora_rank and not preset_lora_rank and "optim.lr" not in keys:
-        content.optim.lr = float(
-            f"{content.optim.lr * LORA_LR_FACTOR:.12g}"
-        )  # removes the rounding error of the product
+        # Removes the rounding error of the product.
+        content.optim.lr = float(f"{content.optim.lr * LORA_LR_FACTOR:.12g}")
     if content.task.reward is not None and "algorithm.reward" not in keys:
         content.algorithm.reward = "score"
     if content.task.clean and "task.clean_version" not in keys:

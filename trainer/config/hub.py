@@ -19,13 +19,8 @@ from typing import Literal
 from minrl.core.errors import MissingError
 
 TIMEOUT_S = 5.0
-MODEL_FILE_PATTERNS = (
-    "*.json",
-    "*.safetensors",
-    "*.txt",
-    "*.jinja",
-    "*.model",
-)  # files that a model and its tokenizer load
+# Files that a model and its tokenizer load.
+MODEL_FILE_PATTERNS = ("*.json", "*.safetensors", "*.txt", "*.jinja", "*.model")
 
 _HUB_NAME = re.compile(r"[\w-][\w.-]*(/[\w-][\w.-]*)?")
 

@@ -29,11 +29,8 @@ from minrl.trainer.custom_code.trial_hashes import has_custom_code, list_custom_
 
 VariableSnapshot = dict[str, object]  # a summary of each variable's value, by its name with the module
 
-_EDGE_ITEMS, _MAX_VALUES, _MAX_DEPTH = (
-    200,
-    20_000,
-    8,
-)  # items at each end of a container; values and levels of a variable
+# Items at each end of a container; values and levels of a variable.
+_EDGE_ITEMS, _MAX_VALUES, _MAX_DEPTH = (200, 20_000, 8)
 _snapshots_at_import: WeakKeyDictionary[ModuleType, VariableSnapshot] = WeakKeyDictionary()
 
 

@@ -21,9 +21,8 @@ from minrl.trainer.custom_code.loading import resolve_module_and_file
 from minrl.trainer.custom_code.source_hashes import parse_python_file
 from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
 
-SourceFiles = tuple[
-    tuple[str, Path, tuple[int, int]], ...
-]  # each module with its file, and what an edit changes of that
+# Each module with its file, and what an edit changes of that.
+SourceFiles = tuple[tuple[str, Path, tuple[int, int]], ...]
 
 _DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
 _DYNAMIC_LOOKUPS = {"getattr", "attrgetter", "vars", "globals", "asdict", "__dict__", "trainer_state"}

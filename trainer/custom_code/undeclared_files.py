@@ -51,9 +51,8 @@ def _find_undeclared_files(config: TrialConfig, only_imports: bool) -> dict[str,
     sources = {file.resolve() for file in find_custom_module_files(TrialConfig(task=config.task)).values()}
     declared = _list_declared_paths(config)
     files: dict[str, str] = {}
-    for source, paths in sorted(
-        recorded_reads.copy().items()
-    ):  # copies, because a tool may still run in another thread
+    for source, paths in sorted(recorded_reads.copy().items()):
+        # The loop reads a copy, because a tool may still run in another thread.
         if Path(source).resolve() not in sources:
             continue
         for path, is_import in paths.copy().items():

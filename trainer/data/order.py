@@ -20,9 +20,8 @@ class ProblemOrder:
         self.problems = problems
         self._per_step = per_step
         self._seed = seed
-        self._epoch_order = lru_cache(maxsize=1)(
-            self._shuffle_epoch
-        )  # shuffling a large dataset takes as long as a small step
+        # Shuffling a large dataset takes as long as a small step.
+        self._epoch_order = lru_cache(maxsize=1)(self._shuffle_epoch)
 
     def contains(self, problem: Problem) -> bool:
         """Whether this is one of the problems, without any change."""

@@ -225,9 +225,8 @@ def _initialize_deepspeed(root: _PolicyWrapper, config: TrialConfig, bf16: bool)
     import deepspeed
 
     deepspeed.utils.logger.setLevel(logging.ERROR)
-    warnings.filterwarnings(
-        "ignore", category=FutureWarning, module="torch.distributed"
-    )  # about names that DeepSpeed uses
+    # torch warns about names that DeepSpeed uses.
+    warnings.filterwarnings("ignore", category=FutureWarning, module="torch.distributed")
     _reset_deepspeed_counters()
     load_deepspeed_ops(offloaded=config.engine.offload is not Offload.none)
     _import_muon()

@@ -89,9 +89,8 @@ class ShardState:
         optimizer = self._engine.optimizer
         inner = optimizer if self._is_unsharded else optimizer.optimizer
         inner.state.clear()
-        is_linked = (
-            not self._is_unsharded and self._stage < 3
-        )  # ZeRO 1 and 2 keep views of the moments for each parameter
+        # ZeRO 1 and 2 keep views of the moments for each parameter.
+        is_linked = not self._is_unsharded and self._stage < 3
         if is_linked:
             optimizer._hp_optimizer_states_linked = False
         if updates == 0:

@@ -21,9 +21,8 @@ from minrl.trainer.records.environment import collect_environment, with_code_and
 from minrl.trainer.records.trial_ids import hash_json, task_hash
 from minrl.trainer.rollout import Group, Problem
 
-BASE_MODEL_SEED = derive_seed(
-    0, "base model"
-)  # not a trial's seed, so the result does not depend on which trial ends first
+# Not a trial's seed, so the result does not depend on which trial ends first.
+BASE_MODEL_SEED = derive_seed(0, "base model")
 _METRICS_FILE = "metrics.json"
 
 

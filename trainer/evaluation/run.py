@@ -64,12 +64,8 @@ from minrl.trainer.rollout import Group, Problem
 
 log = logging.getLogger(__name__)
 
-PHRASING_PARAMS = (
-    "instruction",
-    "system",
-    "chat",
-    "take",
-)  # parameters of tasks that only phrase a question differently
+# Parameters of tasks that only phrase a question differently.
+PHRASING_PARAMS = ("instruction", "system", "chat", "take")
 
 AS_TRAINED = "as the trial was trained"
 

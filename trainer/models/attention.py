@@ -30,10 +30,8 @@ log = logging.getLogger(__name__)
 
 SDPA = "sdpa"  # Hugging Face's name
 PADDED_ATTENTIONS = (SDPA, "eager", TREE_ATTENTION)  # ROWS pads too if it gets no rows
-PREFIX_TREE_MODEL_TYPES = (
-    "llama",
-    "qwen2",
-)  # model types that use the given positions, and pass extra arguments on to attention
+# Model types that use the given positions, and pass extra arguments on to attention.
+PREFIX_TREE_MODEL_TYPES = ("llama", "qwen2")
 
 
 def get_compute_dtype(config: EngineConfig, device: torch.device) -> torch.dtype:

@@ -28,20 +28,13 @@ NO_EOS_MESSAGE = (
 )
 
 
-LM_HEAD_CLASS_MARKERS = (
-    "ForCausalLM",
-    "LMHead",
-    "ForConditionalGeneration",
-)  # parts of class names with a language-model head
+# Parts of class names with a language-model head.
+LM_HEAD_CLASS_MARKERS = ("ForCausalLM", "LMHead", "ForConditionalGeneration")
 # Some templates insert today's date (Llama 3.x). Then a trial that runs tomorrow would have other prompts than its
 # baseline. So the date is always this one, which the same templates use if they do not know the date.
 TEMPLATE_DATE = datetime(2024, 7, 26)
-HIDDEN_TOKEN_NAMES = (
-    "eos_token",
-    "pad_token",
-    "bos_token",
-    "unk_token",
-)  # the tokens that are never part of a response's text
+# The tokens that are never part of a response's text.
+HIDDEN_TOKEN_NAMES = ("eos_token", "pad_token", "bos_token", "unk_token")
 TURN_END_TOKENS = frozenset(("<|im_end|>", "<end_of_turn>", "<|eot_id|>"))
 _CLOSING_TAG = re.compile(r"<\|?/[^<>]+>|\[/[^\[\]]+\]|<\|end_of_(?:thought|solution)\|>")
 

@@ -14,12 +14,8 @@ from transformers import PreTrainedModel
 
 from minrl.core.errors import ConfigError
 
-PLAIN_LOGIT_MODEL_TYPES = (
-    "llama",
-    "qwen2",
-    "qwen3",
-    "gpt2",
-)  # model types that are known to use the head's output as it is
+# Model types that are known to use the head's output as it is.
+PLAIN_LOGIT_MODEL_TYPES = ("llama", "qwen2", "qwen3", "gpt2")
 _ATTRIBUTE = "minrl_after_head"
 
 

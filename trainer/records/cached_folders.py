@@ -27,9 +27,8 @@ def ensure_cached_folder(folder: Path, description: str, fill: Callable[[Path], 
                     fill(temporary)
                     write_checksums(temporary, (file for file in temporary.rglob("*") if file.is_file()))
             except OSError:
-                if not _verify_or_remove_folder(
-                    folder, description
-                ):  # otherwise a machine that cannot see the lock was faster
+                if not _verify_or_remove_folder(folder, description):
+                    # Otherwise a machine that cannot see the lock was faster.
                     raise
     return folder
 

@@ -267,9 +267,8 @@ def _require_reward_list(function: RewardFunction, returned: Any, count: int) ->
 def _parse_reward_result(
     function: RewardFunction, returned: Any, problem: Problem, logged: Mapping[str, Any]
 ) -> RewardResult:
-    logged = {
-        f"logged_{key}" if key in (SCORE_KEY, ACCURACY_KEY) else key: value for key, value in logged.items()
-    }  # decides nothing
+    # A logged value decides no verdict.
+    logged = {f"logged_{key}" if key in (SCORE_KEY, ACCURACY_KEY) else key: value for key, value in logged.items()}
     has_score = isinstance(returned, Mapping) and SCORE_KEY in returned
     others = {**logged, **returned} if has_score else {**logged, SCORE_KEY: returned}
     score = others.pop(SCORE_KEY)

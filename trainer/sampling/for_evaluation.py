@@ -76,9 +76,8 @@ def make_evaluation_sampler(
     """
     sampling = eval_sampling_options(config)
     limit = config.evaluation.max_response_length
-    if isinstance(
-        training_sampler, EpisodeSampler
-    ):  # an episode cannot be shortened afterwards, because its state has moved on
+    if isinstance(training_sampler, EpisodeSampler):
+        # An episode cannot be shortened afterwards, because its state has moved on.
         training_sampler = replace(training_sampler, limit=limit, max_turns=config.evaluation.max_turns)
     sampler: Sampler = training_sampler
     if sampling != train_sampling_options(config):

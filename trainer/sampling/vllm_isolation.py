@@ -36,9 +36,8 @@ VLLM_ENVIRONMENT = {
 RESTORED_VARIABLES = ("LD_PRELOAD", "LOCAL_WORLD_SIZE", "VLLM_BATCH_INVARIANT")
 # The default group is an attribute of _world. The others are torch's registry of groups.
 GROUP_TABLES = ("_pg_map", "_pg_names", "_pg_group_ranks", "_pg_backend_config", "_tags_to_pg", "_pg_to_tag")
-GROUP_COUNTER_STARTS = itertools.count(
-    1_000_000, 1_000
-)  # torch names groups by a counter, and a process can use each name only once
+# torch names groups by a counter, and a process can use each name only once.
+GROUP_COUNTER_STARTS = itertools.count(1_000_000, 1_000)
 
 T = TypeVar("T")
 

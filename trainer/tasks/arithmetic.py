@@ -99,9 +99,8 @@ class ArithmeticTask:
             if not 0 < count <= MAX_PROBLEMS:
                 raise ValueError(f"{split}_problems={count} must be above 0, and at most {MAX_PROBLEMS:,}")
             for name, level, wanted in self._shares(split, count):
-                if wanted > level.max_distinct_sums(
-                    held_out=split == "heldout"
-                ):  # searching for them would take forever
+                if wanted > level.max_distinct_sums(held_out=split == "heldout"):
+                    # Searching for them would take forever.
                     raise ValueError(_describe_too_few_problems(name, wanted, split))
 
     @cached_property

@@ -249,9 +249,8 @@ def _align_family_to_study(
     if not is_new_source and (reason := _find_file_mismatch(family, used, names, study_variants)):
         return reason
     is_better = min(map(get_metric_priority, family.metrics)) < min(map(get_metric_priority, main.metrics))
-    if not (
-        is_new_source or is_better or family.metrics & _select_result_metrics(main)
-    ):  # other runs would have nothing to compare
+    if not (is_new_source or is_better or family.metrics & _select_result_metrics(main)):
+        # Other runs would have nothing to compare.
         unmatched = [name for name in family.variants if name not in names]
         placed = [entry for entry in placed if entry.variant not in unmatched]
         if not placed:

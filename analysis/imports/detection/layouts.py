@@ -145,9 +145,8 @@ def _is_method_comparison(melted: MeltedColumns, numeric: Sequence[str]) -> bool
     metrics, others = [metric for _, metric in melted.values()], set(numeric) - set(melted)
     methods = {variant for variant, metric in melted.values() if metrics.count(metric) > 1 and is_method_name(variant)}
     is_majority = 2 * len(melted) >= len(numeric) or (len(methods) > 1 and not any(map(is_metric_name, others)))
-    are_loss_terms = all(
-        "loss" in metric.lower() for metric in metrics
-    )  # parts of one loss, such as sft_loss and ppo_loss
+    # Parts of one loss, such as sft_loss and ppo_loss.
+    are_loss_terms = all("loss" in metric.lower() for metric in metrics)
     loses_result = any(map(is_result_metric, others))  # it would belong to no variant
     return bool(methods) and is_majority and not are_loss_terms and not loses_result
 

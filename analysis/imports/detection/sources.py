@@ -64,11 +64,8 @@ _SETTINGS_FILE = re.compile(
 )
 # Files that mark a folder with minrl's own results, or a Python environment.
 _SKIPPED_FOLDER_MARKS = ({"index.html", "late_means.csv"}, {"claims.html"}, {"differences.html"}, {"pyvenv.cfg"})
-_MINRL_OUTPUT_FOLDERS = {
-    "compare",
-    "claims",
-    "reports",
-}  # minrl's default output folders, which are skipped without a note
+# minrl's default output folders, which are skipped without a note.
+_MINRL_OUTPUT_FOLDERS = {"compare", "claims", "reports"}
 _IGNORED_FOLDERS = (".git", ".ipynb_checkpoints", "__pycache__", "__MACOSX", "node_modules")
 _GZIP_CONSOLE = "compressed console"
 # Whole files that cannot have results. Their readers would need a hundred times as long to find that out.

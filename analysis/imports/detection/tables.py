@@ -379,9 +379,8 @@ class _RunPieceSplitter:
         """Those rows without a step that are the final result of a run that has steps."""
         filled = [rows[~np.isnan(column[rows])] for column in self.values.values()]
         metrics, step = self._list_filled_metrics(rows), self.roles.step
-        has_step_name = step is not None and bool(
-            (self.frame.get_text_column(step).codes[rows] >= 0).all()
-        )  # such as "final"
+        # A step can have a name, such as "final".
+        has_step_name = step is not None and bool((self.frame.get_text_column(step).codes[rows] >= 0).all())
         is_new = curves.run.metrics.keys().isdisjoint(filter(is_result_metric, metrics))
         is_final = max(map(len, filled)) <= 1 and (has_step_name or (is_new and any(map(is_result_metric, metrics))))
         if self.roles.has_problems or is_final:

@@ -34,14 +34,8 @@ from minrl.core.errors import ConfigError
 _RESULTS = re.compile(rb'\W*"results"\s*:\s*\{\s*"[^"]+"\s*:\s*\{')
 _METRIC = re.compile(rb'"[\w@-]+,[\w@-]+"\s*:')
 _SAMPLES = re.compile(rf"samples_(?P<task>.+?)(?:_{TIMESTAMP_REGEX})?\.jsonl")
-_MODEL_ARGUMENTS = (
-    "peft",
-    "delta",
-    "pretrained",
-    "model",
-    "path",
-    "engine",
-)  # the harness takes the first of these arguments
+# The harness takes the first of these arguments.
+_MODEL_ARGUMENTS = ("peft", "delta", "pretrained", "model", "path", "engine")
 
 
 def _is_lm_eval_file(file: Path, start: bytes) -> bool:

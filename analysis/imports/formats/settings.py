@@ -45,9 +45,8 @@ def read_settings_file(file: Path) -> dict[str, str]:
 
 
 def _format_setting(value: object) -> str:
-    exact = isinstance(value, list) or (
-        isinstance(value, str) and not is_lossless_to_format(value)
-    )  # "1.10" is not 1.1
+    # "1.10" is not 1.1.
+    exact = isinstance(value, list) or (isinstance(value, str) and not is_lossless_to_format(value))
     return str(value) if exact else format_scalar(value)
 
 

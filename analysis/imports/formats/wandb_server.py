@@ -41,10 +41,8 @@ def read_wandb_project(project: str, progress: FileProgress | None, step: str | 
         from wandb.sdk.lib.service.service_connection import WandbApiFailedError
     except ImportError:
         raise ConfigError(f"reading from W&B's server needs wandb: {format_install_command('wandb')}") from None
-    retryable_errors = (
-        wandb.Error,
-        WandbApiFailedError,
-    )  # a page of history raises the second, which is no `wandb.Error`
+    # A page of history raises the second, which is no `wandb.Error`.
+    retryable_errors = (wandb.Error, WandbApiFailedError)
     try:
         remote_runs = wandb.Api().runs(project)
         runs = []

@@ -68,9 +68,8 @@ class CombinedStore:
         local = [run for run in local if _get_trial_id(run) not in replaced]
         if self._store is not None:
             self._warn_of_deleted(local, stored)
-        ended = [
-            run for run in remote if _get_state(run) != LifecycleState.running
-        ]  # others may have started a moment ago
+        # Others may have started a moment ago.
+        ended = [run for run in remote if _get_state(run) != LifecycleState.running]
         if local and ended:
             reason = f"whose folders in {self._sweep_dir} are missing, corrupted or outdated"
             warn_once(f"read from {redact_credentials(uri)}: {_describe_trials(ended)}, {reason}")

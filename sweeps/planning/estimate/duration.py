@@ -136,9 +136,8 @@ def _measure_trial_speed(row: TrialRow) -> tuple[float, float, float] | None:
     try:
         if seconds is None or record.environment().get("cores") != available_cores():
             return None
-        training_flops, evaluation_flops = _estimate_train_eval_flops(
-            record.config()
-        )  # 0 for a custom trainer, whose work is unknown
+        # 0 for a custom trainer, whose work is unknown.
+        training_flops, evaluation_flops = _estimate_train_eval_flops(record.config())
         if not training_flops:
             return None
         training_flops *= max(row.step, 1) / row.steps  # it may have ended early

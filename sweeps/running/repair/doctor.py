@@ -56,9 +56,8 @@ def find_file_faults(runs_dir: Path) -> Iterator[FileFault]:
         yield from _find_submission_faults(sweep_dir)
         trials = with_progress_bar(sorted(sweep_dir.iterdir()), f"reading {sweep_dir.name}")
         records = (TrialRecord(path) for path in trials if _is_trial_folder(path))
-        yield from [
-            fault for record in records for fault in _find_trial_faults(record)
-        ]  # a list, to end the progress bar first
+        # A list, to end the progress bar first.
+        yield from [fault for record in records for fault in _find_trial_faults(record)]
     yield from _find_base_model_faults(runs_dir / BASES_DIR)
     yield from _find_unfinished_files(runs_dir)
 

@@ -51,9 +51,8 @@ def find_mlflow_faults(runs_dir: Path, tracking_uri: str | None) -> Iterator[Fil
         return
     try:
         with explain_store_errors(uri):
-            for sweep in list_syncable_sweeps(runs_dir) or [
-                SINGLE
-            ]:  # a store can be corrupted before any trial is recorded
+            for sweep in list_syncable_sweeps(runs_dir) or [SINGLE]:
+                # A store can be corrupted before any trial is recorded.
                 yield from _find_unsynced_trials(runs_dir / sweep, uri)
     except DamagedStoreError:
         assert file is not None

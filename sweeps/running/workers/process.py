@@ -47,9 +47,8 @@ class TrialProcess:
         self._is_reusable = not job.needs_new_process
         if job.devices:  # a process can choose its GPUs only once
             self.kill()
-        if self._running is not None and not self._send_job(
-            job
-        ):  # it died while it was idle, which is no trial's fault
+        if self._running is not None and not self._send_job(job):
+            # It died while it was idle, which is no trial's fault.
             self.kill()
         if self._running is None:
             parent_pipe, child_pipe = multiprocessing.Pipe()

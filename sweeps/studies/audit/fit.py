@@ -255,9 +255,8 @@ class FormulaSearch:
         groups: ResponseInts = evidence.get_response_column("group")
         is_group_unused: ResponseMask = np.bincount(groups, evidence.get_response_column("uses"))[groups] == 0
         if formula.selection.filter != "none":  # dynamic sampling discards spare groups, of kinds that it also trains
-            kinds = np.where(
-                has_zero_variance, evidence.get_response_column("is_correct"), 2
-            )  # all wrong, all correct, mixed
+            # All wrong, all correct, mixed.
+            kinds = np.where(has_zero_variance, evidence.get_response_column("is_correct"), 2)
             is_missing &= ~(is_group_unused & np.isin(kinds, kinds[~is_group_unused]))
         batches: ResponseInts = evidence.get_response_column("batch")
         is_evaluation = is_group_unused & (batches == batches.min()) & ~has_zero_variance

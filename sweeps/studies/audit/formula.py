@@ -17,15 +17,13 @@ from typing import Any, Self
 from minrl.trainer.algorithm.advantage import STD_EPSILON
 from minrl.trainer.config.choices import KlLossType, Normalize
 
-PartDescriptions = dict[
-    str, str | None
-]  # the words for each part; None for one that cannot be seen, or has no meaning here
+# The words for each part; None for one that cannot be seen, or has no meaning here.
+PartDescriptions = dict[str, str | None]
 Fields = dict[str, Any]  # the values of one part; a missing key allows any value, and a tuple is an `BoundRange`
 PartFields = dict[str, Fields | None]  # None as in `PartDescriptions`
 BoundRange = tuple[float, float]
-ClipBoundRanges = Mapping[
-    str, BoundRange
-]  # for each of `CLIP_BOUND_NAMES`, the values that the data allow; 0 or infinity stand for none
+# For each of `CLIP_BOUND_NAMES`, the values that the data allow; 0 or infinity stand for none.
+ClipBoundRanges = Mapping[str, BoundRange]
 CLIP_BOUND_NAMES = ("positive low", "positive high", "negative low", "negative high")
 FIT_TOLERANCE = 1e-4  # the relative difference that two fits of one number can have
 RATIO_TOLERANCE = 2e-5  # the rounding of a ratio in float32
@@ -386,9 +384,8 @@ class GradientFormula:
             fields = {key: tuple(value) if isinstance(value, list) else value for key, value in dict(stored).items()}
             if kind is RegularizerTerm:
                 fields["average"] = parse_part(AggregationForm, "average", stored)
-                fields["selection"] = parse_part(
-                    ResponseSelection, "selection", {"selection": None, **stored}
-                )  # not in format 1
+                # Not in format 1.
+                fields["selection"] = parse_part(ResponseSelection, "selection", {"selection": None, **stored})
             return kind(**fields)
 
         kinds = {

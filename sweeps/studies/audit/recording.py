@@ -24,9 +24,8 @@ from minrl.sweeps.studies.audit.model import EOS_ID, FIRST_LETTER_ID, PAD_ID, VO
 ProbeEvent = dict[str, Any]
 _RESPONSE_PATTERN = re.compile(f"[{LETTERS}]+")
 _PROBLEM_PATTERN = re.compile(f"[{DIGITS}]{{3}}")
-_TOKEN_CHARACTERS = "pe?" + "".join(
-    VOCABULARY[3:]
-)  # one character for each token: padding, end, unknown, and the others
+# One character for each token: padding, end, unknown, and the others.
+_TOKEN_CHARACTERS = "pe?" + "".join(VOCABULARY[3:])
 
 
 @dataclass(eq=False)

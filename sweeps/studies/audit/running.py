@@ -73,9 +73,8 @@ def _explain_unauditable_run(
             f"the model computes with {low[0]['precision']}, whose rounding would hide the formula. Run it in float32 "
             "for the audit, without mixed precision (in TRL: bf16=False)"
         )
-    has_ended = exit_code == 0 or bool(
-        select_events(events, "end")
-    )  # a launcher may fail when the probe ends its ranks
+    # A launcher may fail when the probe ends its ranks.
+    has_ended = exit_code == 0 or bool(select_events(events, "end"))
     updates = len(select_events(events, "update"))
     if not has_ended and exit_code is None:
         return (

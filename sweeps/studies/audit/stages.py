@@ -292,9 +292,8 @@ class SearchStages:
             if not aggregations:
                 continue
             # A quick test comes first. It compares centred logarithms, which do not depend on the scale.
-            all_shares = np.stack(
-                [shares[is_nonzero] for shares in aggregations.values()]
-            )  # [aggregations, nonzero uses]
+            # [aggregations, nonzero uses].
+            all_shares = np.stack([shares[is_nonzero] for shares in aggregations.values()])
             needed_logs = _centre_rows(np.log(abs(weight[is_nonzero]) / all_shares))
             for advantages in self._candidates.get_advantages(selection, kl_reward):
                 values = advantages.compute_values()[is_nonzero]

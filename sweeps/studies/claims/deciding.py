@@ -83,9 +83,8 @@ def submit_until_decided(
         source, verdicts = _test_claims(submission, claims, catalogue)
         with warn_on_error("the display of the verdicts"):
             for verdict in with_outlooks(verdicts, CommandAdvisor([source], catalogue)):
-                result = describe_verdict(
-                    verdict if num_seeds == max_seeds else replace(verdict, more_seeds=None)
-                )  # this loop adds them
+                # No advice on more seeds, because this loop adds them.
+                result = describe_verdict(verdict if num_seeds == max_seeds else replace(verdict, more_seeds=None))
                 text = expand_cli_commands(
                     f"with {num_seeds} seeds, claim {verdict.claim.id}: {result}", submission.runs_dir, submission.uri
                 )

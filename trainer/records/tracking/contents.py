@@ -97,9 +97,8 @@ def read_final_status(record: TrialRecord) -> RunEnd | None:
     status = record.status()
     if status is None or (status.state is LifecycleState.running and is_owner_alive(status, record.path)):
         return None
-    state = (
-        LifecycleState.interrupted if status.state is LifecycleState.running else status.state
-    )  # a killed process wrote no end
+    # A killed process wrote no end.
+    state = LifecycleState.interrupted if status.state is LifecycleState.running else status.state
     return RunEnd(state, status.reason, int(status.updated_at * 1000))
 
 

@@ -22,10 +22,8 @@ from minrl.core.addresses import make_sqlite_uri
 from minrl.core.locks import hold_file_lock
 
 ARTIFACTS_DIR = "mlartifacts"  # next to the database
-DEFAULT_LOCATION_TAG = (
-    "minrl.artifacts",
-    "beside the database",
-)  # tag of the experiment if minrl chose where artifacts go
+# Tag of the experiment if minrl chose where artifacts go.
+DEFAULT_LOCATION_TAG = ("minrl.artifacts", "beside the database")
 BUSY_TIMEOUT_S = 30.0  # seconds; a trial that writes locks the file for far less
 _JOURNAL_SUFFIXES = ("-journal", "-wal", "-shm")
 

@@ -222,9 +222,8 @@ class MlflowMirror:
         If there is none, a new run replaces those of other directories.
         """
         record_id = str(read_mirror_file(self._record.path).get("record") or uuid.uuid4().hex)
-        self._write_mirror_file(
-            record_id, run_id=None
-        )  # first, so that the run is found again after a crash in create_run
+        # First, so that the run is found again after a crash in create_run.
+        self._write_mirror_file(record_id, run_id=None)
         experiment, self._sweep_id = self._locate_sweep()
         run_id = self._find_run_id(None, record_id) or self._create_run(experiment, record_id)
         self._write_mirror_file(record_id, run_id)

@@ -31,11 +31,8 @@ log = logging.getLogger(__name__)
 RUN_ID_FILE = "wandb.json"  # in the trial's folder: the id of its run
 WANDB_DIR = "wandb"  # in the trial's folder: what W&B writes, and `wandb sync` uploads
 INIT_TIMEOUT_S, FINISH_TIMEOUT_S = 30.0, 60.0  # the longest wait for the server when a run starts and ends
-EXIT_CODES = {
-    LifecycleState.done: 0,
-    LifecycleState.stopped: 0,
-    LifecycleState.interrupted: 255,
-}  # W&B shows 255 as "killed", others as "failed"
+# W&B shows 255 as "killed", others as "failed".
+EXIT_CODES = {LifecycleState.done: 0, LifecycleState.stopped: 0, LifecycleState.interrupted: 255}
 _ENVIRONMENT = {"WANDB_SILENT": "true", "WANDB_ERROR_REPORTING": "false"}
 _SETTINGS = {  # only what the trial logs: no source code, terminal output, command line, git address or host
     "console": "off",

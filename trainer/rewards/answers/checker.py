@@ -51,9 +51,8 @@ _ARITHMETIC = re.compile(r"(?:[\d.,+\-/()\[\]{}\s]|\\(?:times|cdot|div|frac)(?![
 
 def grade_answer(reference: Reference, answer: str) -> Verdict:
     """The verdict: correct, wrong, or unparsable if nothing in the answer can be compared."""
-    answers = _parse_candidates(
-        reference, extract_last_boxed(answer) or answer
-    )  # models sometimes put a box into a box
+    # Models sometimes put a box into a box.
+    answers = _parse_candidates(reference, extract_last_boxed(answer) or answer)
     tolerance = AnswerTolerance.parse(reference.tolerance)
     verdicts = set[Verdict]()
     for expected in _parse_reference_cached(reference.text, reference.expects is Expects.number):

@@ -50,9 +50,8 @@ def is_same_quantity(reference: NumberAnswer, answer: NumberAnswer, tolerance: A
             and reference_unit.is_percent
             and _is_close(first.value / 100, second.value, True, second.decimal, tolerance)
         )
-    if (
-        reference_unit is None
-    ):  # 18% for a reference without a unit: the question may ask for per cent (18) or a share (0.18)
+    if reference_unit is None:
+        # 18% for a reference without a unit: the question may ask for per cent (18) or a share (0.18).
         return is_same_number or _is_close(
             first.value, second.value * answer_unit.factor, first.decimal, second.decimal, tolerance
         )

@@ -22,9 +22,8 @@ from minrl.trainer.rewards.answers.words import is_word
 _FUNCTION_OR_DERIVATIVE = re.compile(
     r"\(?\s*[fgh](?![a-zA-Z]).*\)|\\frac\{\s*(?:d|\\partial)\s*[a-z]?\s*\}.*", re.DOTALL
 )
-STEP_TOLERANCE = Fraction(
-    1, 100
-)  # relative distance allowed between a value calculated by hand and the formula before it
+# Relative distance allowed between a value calculated by hand and the formula before it.
+STEP_TOLERANCE = Fraction(1, 100)
 
 
 def is_rearranged_equation(reference: NamedValue, answer: NamedValue) -> bool:

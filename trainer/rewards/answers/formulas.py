@@ -19,9 +19,8 @@ from minrl.trainer.rewards.answers.compare_numbers import ROUNDING_TOLERANCE
 from minrl.trainer.rewards.answers.latex import UnreadableError, parse_latex
 
 DIGITS = 40
-EQUALITY_TOLERANCE = sympy.Float(
-    "1e-25", DIGITS
-)  # relative; far above rounding errors of 40 digits, far below real differences
+# Relative; far above rounding errors of 40 digits, far below real differences.
+EQUALITY_TOLERANCE = sympy.Float("1e-25", DIGITS)
 LARGE_VALUE = sympy.Integer(10) ** 15  # above it a value gets more digits, so that e^200 + 1 is not e^200
 MAX_DIGITS = 1000  # digits of a value
 ZERO_THRESHOLD = sympy.Float("1e-100")  # a difference below this is rounding error
@@ -220,9 +219,8 @@ def _evaluate_at(formula: sympy.Basic, point: dict[sympy.Basic, sympy.Expr]) -> 
             return None
         substituted = formula.subs(point)
         value = sympy.N(substituted, DIGITS)
-        if (
-            value.is_number and abs(value) > LARGE_VALUE and abs(value) < 10**MAX_DIGITS
-        ):  # its digits would hide the 1 in a + 1
+        if value.is_number and abs(value) > LARGE_VALUE and abs(value) < 10**MAX_DIGITS:
+            # Its digits would hide the 1 in a + 1.
             value = sympy.N(substituted, DIGITS + int(sympy.log(abs(value), 10)))
     except (TypeError, ValueError, AttributeError, ZeroDivisionError, OverflowError):
         return None

@@ -26,10 +26,11 @@ _CHARACTERS = {
     **{chr(ord("０") + digit): str(digit) for digit in range(10)},
     **{chr(0x1D7CE + index): str(index % 10) for index in range(50)},  # digits in five mathematical fonts
 }  # fmt: skip
+# In the order of their characters, with a gap for the final sigma.
 _GREEK = (
     "alpha beta gamma delta epsilon zeta eta theta iota kappa lambda mu nu xi omicron pi rho  sigma tau upsilon phi "
     "chi psi omega"
-)  # in the order of their characters, with a gap for the final sigma
+)
 _CHARACTERS |= {
     chr(0x3B1 + index): rf"\{name} " for index, name in enumerate(_GREEK.split(" ")) if name and name != "omicron"
 }

@@ -250,9 +250,8 @@ def _parse_bracketed(text: str) -> ParsedAnswer | None:
         return None
     ends = split_outside_brackets(text[1:-1], re.compile(","))
     if text[0] == "[" and all("=" in part for part in ends):
-        return _build_flat_set(
-            [_parse_part(part) for part in ends]
-        )  # [x = 1, y = 2], as algebra systems write solutions
+        # [x = 1, y = 2], as algebra systems write solutions.
+        return _build_flat_set([_parse_part(part) for part in ends])
     if len(ends) == 1:
         return _parse_part(ends[0]) if (text[0], text[-1]) == ("(", ")") or (text[0], text[-1]) == ("[", "]") else None
     if len(ends) == 2 and (text[0] == "[" or text[-1] == "]" or r"\infty" in text):

@@ -33,12 +33,8 @@ if TYPE_CHECKING:
 
 TURN_MARK = "MarkOfTheModelsTurn"
 BREAK = "\ue000"  # a private character. Inside the text of a special token, it keeps that text from becoming the token
-CLOSING_TOKENS = TURN_END_TOKENS | {
-    "<|eom_id|>",
-    "<|end|>",
-    "<|return|>",
-    "<turn|>",
-}  # any of these can stand for another
+# Any of these can stand for another.
+CLOSING_TOKENS = TURN_END_TOKENS | {"<|eom_id|>", "<|end|>", "<|return|>", "<turn|>"}
 EXAMPLE_PROBLEM = Problem("example", "A question", "", "", "")
 EXAMPLE_REPLY = "A reply"
 _INCOMPLETE_TAG = re.compile(r"<[^<>\s]*\Z")

@@ -35,9 +35,8 @@ def _make_response_template(**calls: Any) -> ResponseTemplate:
 
 
 # Few tokenizers bring a response template. These are for the others.
-JSON_IN_TAGS = _make_response_template(
-    open="<tool_call>", close="</tool_call>", content="json"
-)  # Qwen2.5, Qwen3, Hermes
+# Qwen2.5, Qwen3, Hermes.
+JSON_IN_TAGS = _make_response_template(open="<tool_call>", close="</tool_call>", content="json")
 XML_IN_TAGS = _make_response_template(  # Qwen3-Coder, Qwen3.5, Nemotron
     open_pattern=r"<tool_call>\s*(?:<function=(?P<name>[^>\n]+)>)?",
     close_pattern=r"(?:</function>\s*)?</tool_call>",

@@ -277,9 +277,8 @@ def _check_scores(threshold: float, failed_score: float | None, lost_score: floa
 # Finds installed `verifiers` environments from package metadata. Nothing is imported.
 
 
-ENVIRONMENT_NAME = re.compile(
-    r"(\w[\w.-]*/)?[\w-]+(@[\w.-]+)?|[\w.]+:\w+"
-)  # may have an owner on verifiers' hub, and a version
+# May have an owner on verifiers' hub, and a version.
+ENVIRONMENT_NAME = re.compile(r"(\w[\w.-]*/)?[\w-]+(@[\w.-]+)?|[\w.]+:\w+")
 
 
 def require_environment(name: object) -> None:

@@ -44,10 +44,8 @@ from minrl.trainer.trial.forecast.shapes import DecoderShape, read_decoder_shape
 METRICS_BYTES = 25e3  # of a step: its line, and MLflow's rows with their index
 SAMPLES_BYTES = 15e3  # of an evaluation's files, with MLflow's copies
 BYTES_PER_SAVED_TOKEN = 12  # of a saved response, per token
-COPY_BYTES_PER_S, WRITE_BYTES_PER_S = (
-    5e9,
-    1e9,
-)  # bytes per second: from the GPU to the host, and to a local disk or a fast shared one
+# Bytes per second: from the GPU to the host, and to a local disk or a fast shared one.
+COPY_BYTES_PER_S, WRITE_BYTES_PER_S = (5e9, 1e9)
 
 
 @dataclass(frozen=True, slots=True)
@@ -324,8 +322,7 @@ def _suggest_memory_settings(config: TrialConfig, sizes: _ModelSizes, device: Ac
     remedies = find_settings_that_fit(config, fits, lambda changed: sizes.estimate_memory(changed, device).peak, gpus)
     if not remedies:
         return "No setting makes it fit: use a larger GPU, more GPUs or a smaller model" if reserved == 1 else ""
-    remedies = (
-        remedies if reserved == 1 else remedies[:1]
-    )  # trials also run without these settings, but fewer at a time
+    # Trials also run without these settings, but fewer at a time.
+    remedies = remedies if reserved == 1 else remedies[:1]
     texts = [f"{text} ({peak / GIB + RESERVED_GIB:.{0 if reserved == 1 else 1}f} GiB)" for text, peak in remedies]
     return f"{'It fits' if reserved == 1 else 'All fit'} with {', or with '.join(texts)}"

@@ -173,9 +173,8 @@ def estimate_memory(
     weights = (trained * width + frozen * (2 if bf16 else 4)) / (engine.ranks if stage == 3 else 1)
     gradients = trained * 4 / (engine.ranks if stage >= 2 else 1)  # summed in float32 over the micro-batches
     has_master_weights = bf16_weights or stage >= 1  # ZeRO updates its own float32 weights, whatever the model's type
-    optimizer = (
-        trained * (12 if has_master_weights else 8) / (engine.ranks if stage >= 1 else 1)
-    )  # including the two moments
+    # This includes the two moments.
+    optimizer = trained * (12 if has_master_weights else 8) / (engine.ranks if stage >= 1 else 1)
     kept_gradients = sharded and stage in (0, 3) and engine.offload is Offload.none
     if stage == 3 and engine.offload is Offload.none:
         gradients += min(trained, BUCKET_VALUES) * 4  # ranks add up their gradients in float32

@@ -78,9 +78,8 @@ def compare_gradients(
     rounding = {label: _root_mean_square_error(rounded, exact, names) for label, names in groups.items()}
 
     def with_limits(label: str, errors: Mapping[str, float]) -> Iterator[GradientDeviation]:
-        expected = max(
-            rounding[label], rounding[_mask_layer_index(label)], rounding[ALL_PARAMETERS]
-        )  # one of them may be small by chance
+        # One of them may be small by chance.
+        expected = max(rounding[label], rounding[_mask_layer_index(label)], rounding[ALL_PARAMETERS])
         size_factor = SIZE_FACTOR_OF_PARAMETER if label in exact.sketches else SIZE_FACTOR_OF_KIND
         factors = {
             "direction": DIRECTION_FACTOR,
