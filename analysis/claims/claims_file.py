@@ -42,6 +42,7 @@ STUDIES_DIR = Path(__file__).with_name("studies")  # the plans of minrl's own st
 PAPER_STATEMENTS = "paper_small"  # the built-in file with the four statements
 SHARE_KEYS = ("leader", "above")
 PILOT_SUFFIX = "_pilot"  # of a sweep that tries another on a few seeds
+_SWEEPS_WITH_STATEMENTS = (PAPER_STATEMENTS + PILOT_SUFFIX, "paper_asdiv")  # they have the same planned tests
 
 
 def find_claims_file(name: str | Path | None, sweeps: Sequence[str] = ()) -> Path:
@@ -53,7 +54,7 @@ def find_claims_file(name: str | Path | None, sweeps: Sequence[str] = ()) -> Pat
     built_in = list_sweep_claims_files()
     if name is None:
         sweep = strip_confirmation_suffix(sweeps[0]).removesuffix(TUNED_SUFFIX) if len(sweeps) == 1 else ""
-        return built_in.get(PAPER_STATEMENTS if sweep == PAPER_STATEMENTS + PILOT_SUFFIX else sweep, CLAIMS_FILE)
+        return built_in.get(PAPER_STATEMENTS if sweep in _SWEEPS_WITH_STATEMENTS else sweep, CLAIMS_FILE)
     path = parse_user_path(name, "--claims")
     if path.is_file():
         return path

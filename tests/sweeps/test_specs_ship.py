@@ -17,6 +17,7 @@ TRIALS = {  # variants x axis values x seeds
     "quickstart": 5 * 1 * 5,
     "paper": 11 * 1 * 10,
     "paper_small": 6 * 1 * 10,
+    "paper_asdiv": 6 * 1 * 12,
     "paper_ablation": 7 * 1 * 10,
     "positive_only": 5 * 1 * 10,
     "normalization": 4 * 3 * 10,
@@ -53,7 +54,7 @@ TRIALS = {  # variants x axis values x seeds
     "minimal_rl": 6 * 3,
 }
 OTHER_TRAINERS = ("trl_normalization", "trl_calculator", "trl_parity", "verl_advantages", "minimal_rl")
-STUDIES = ("word_problems", "hard_word_problems", "out_of_reach", "remedies", "tool_use", "dapo_parts")
+STUDIES = ("word_problems", "hard_word_problems", "out_of_reach", "remedies", "tool_use", "dapo_parts", "paper_asdiv")
 FOR_ONE_SCALE = ("demo", "quickstart", "group_size", "lora", "gallery", *STUDIES, *OTHER_TRAINERS)
 AT_ANY_SCALE = {
     "evaluation.k=16",
@@ -72,7 +73,8 @@ def test_a_built_in_file_expands_to_its_trials(name: str) -> None:
     if name in ("real_model", "lora"):
         pytest.importorskip("reasoning_gym")
     spec = load_spec(SPECS_DIR / f"{name}.yaml")
-    trials = expand_to_trials(spec, missing=[] if name == "paper_small" else None)  # its data must be prepared first
+    needs_data = name in ("paper_small", "paper_asdiv")
+    trials = expand_to_trials(spec, missing=[] if needs_data else None)
     assert spec.name == name
     assert len(trials) == TRIALS[name]
     assert len({trial.identity.trial_id for trial in trials}) == len(trials)

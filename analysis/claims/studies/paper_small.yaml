@@ -1,4 +1,4 @@
-# The paper's four statements: the planned tests of the sweep paper_small.
+# The paper's four statements: the planned tests of the sweeps paper_small and paper_asdiv.
 #
 # Accuracy is held-out accuracy at the end. In small batches, it is more precise than the training accuracy of figure 4.
 # The paper names no shares: 0.75, 0.5 and 0.9 are minrl's thresholds.
