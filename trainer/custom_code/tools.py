@@ -110,7 +110,8 @@ def load_all_tools(task: object, config: TaskConfig) -> list[Tool]:
 def load_named_tools(config: TaskConfig) -> list[tuple[str, Callable[..., Any]]]:
     """Imports the functions of `task.tools` and `task.environment`. Returns pairs of the setting and the function."""
     functions = []
-    for name in split_function_names(config.tools) if config.tools else ():
+    names = split_function_names(config.tools) if config.tools else []
+    for name in names:
         loaded = import_custom_object("task.tools", name, "function: write file.py:function, e.g. tools.py:calculator")
         listed = loaded if isinstance(loaded, list | tuple) else [loaded]
         functions += [(f"task.tools={name}", _with_function_metadata(function)) for function in listed]
