@@ -9,9 +9,11 @@ from pathlib import Path
 import pytest
 
 from minrl.core import keys
+from minrl.sweeps.studies.explain.source import SourceCheckpoint, load_source_policy
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.records.checksums import find_checksum_mismatches
 from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.trial.build import close_components
 from tests.trainer.trial.test_run import numbers, policy, run, start, steps_taken
 
 pytest.importorskip("peft")  # in an environment that was made before LoRA
@@ -65,6 +67,15 @@ def test_an_adapter_saved_alone_is_merged_by_the_command_that_others_name(
     again = minrl("model", "merge", str(alone.path / "policy"))
     assert (again.returncode, "holds the merged model already" in again.stdout) == (0, True)
     assert minrl("evaluate", str(alone.path), "--problems", "4").returncode == 0
+
+
+def test_explain_loads_an_adapter_with_its_base(tmp_path: Path, tiny_config: Compose, bases_dir: Path) -> None:
+    config = tiny_config("model.lora_rank=4", "model.lora_merge=false", "trainer.steps=1")
+    record = run(config, tmp_path / "trial", bases_dir)
+    (tmp_path / ".bases").symlink_to(bases_dir)
+    parts, _ = load_source_policy(SourceCheckpoint("trial", config, {}, record.path / "policy", record), tmp_path)
+    assert all(weight.any() for weight in parts.engine.state()["policy"].values())  # a new B is zero
+    close_components(parts)
 
 
 def test_there_is_nothing_to_merge_in_another_folder(tmp_path: Path, minrl: Minrl) -> None:

@@ -3,7 +3,7 @@
 import gc
 import shutil
 import weakref
-from contextlib import closing
+from contextlib import closing, nullcontext
 from dataclasses import replace
 from importlib.util import find_spec
 
@@ -20,6 +20,7 @@ from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.lora import load_training_models, trainable_parameters
 from minrl.trainer.models.saving import copy_base_model_files
 from minrl.trainer.rollout import Problem
+from minrl.trainer.sampling import vllm_sampler
 from minrl.trainer.sampling.build import build_sampler, build_saved_model_sampler
 from minrl.trainer.sampling.weight_reloading import WeightReloadingSampler
 from minrl.trainer.trial.rehearsal.adapter_check import AdapterComparison, compare_large_adapter
@@ -145,6 +146,25 @@ def test_the_rehearsal_finds_a_wrong_adapter_in_vllm_after_a_sleep(fault, tmp_pa
     assert sound.is_conclusive
     with pytest.raises(RehearsalError):
         broken.check()
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("sampler", [pytest.param("vllm", marks=NEEDS_VLLM)])
+def test_a_new_adapter_reaches_compiled_code(sampler, tmp_path, monkeypatch):
+    start = vllm_sampler._start_vllm_engine
+    monkeypatch.setattr(
+        vllm_sampler, "_start_vllm_engine", lambda options, on_cpu: start(options | {"enforce_eager": False}, on_cpu)
+    )
+    monkeypatch.setattr(torch.compiler, "set_stance", lambda stance: nullcontext())
+    monkeypatch.setenv("VLLM_CPU_CI_ENV", "1")  # traces the model, but builds no kernels
+    monkeypatch.setenv("VLLM_CACHE_ROOT", str(tmp_path / "cache"))
+    config = compose([*SETTINGS, f"rollout={sampler}"])
+    engine = adapted_engine(config, tmp_path)
+    with closing(build_sampler(config, tmp_path, None, CPU, prompt_tokens=8)) as generator:
+        assert generator._llm.apply_model(lambda model: model.model.do_not_compile) == [False]
+        [comparison] = compare_large_adapter(engine, generator, config, (5, 6, 7))
+    comparison.check()
+    assert comparison.is_conclusive
 
 
 def test_an_adapter_that_rounding_hides_is_not_checked():
