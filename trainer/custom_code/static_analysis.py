@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import ast
 import hashlib
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -26,6 +27,7 @@ SourceFiles = tuple[tuple[str, Path, tuple[int, int]], ...]
 
 _DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
 _DYNAMIC_LOOKUPS = {"getattr", "attrgetter", "vars", "globals", "asdict", "__dict__", "trainer_state"}
+_VARIABLE_READ = re.compile(r"(?:os\.)?(?:getenv\(|environ\.get\(|environ\[)'(\w+)'")
 
 
 def settings_read_by_custom_code(config: TrialConfig) -> set[str]:
@@ -42,6 +44,18 @@ def settings_read_by_custom_code(config: TrialConfig) -> set[str]:
 def names_used_by_custom_code(config: TrialConfig) -> set[str]:
     """The attributes and arguments in the functions that the settings name, and in local ones that these may call."""
     return {name for function, files in _iter_function_sources(config) for name in _find_used_names(function, files)}
+
+
+def list_read_environment_variables(config: TrialConfig) -> list[str]:
+    """The environment variables that the trial's custom code may read, as far as its source spells out their names."""
+    names = set()
+    for function, files in _iter_function_sources(config):
+        statements = [statement for _, file, _ in files for statement in parse_python_file(file).body]
+        for node in _reachable_nodes(function, statements):
+            is_lookup = isinstance(node, ast.Subscript) and isinstance(node.ctx, ast.Load)
+            if (is_lookup or isinstance(node, ast.Call)) and (match := _VARIABLE_READ.match(ast.unparse(node))):
+                names.add(match[1])
+    return sorted(names)
 
 
 def hash_indirect_imports(config: TrialConfig) -> dict[str, str]:

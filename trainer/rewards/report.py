@@ -3,22 +3,27 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError, ServiceError
-from minrl.trainer.config import TaskConfig
+from minrl.core.values import join_truncated
+from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.custom_code.concurrent_calls import is_async
+from minrl.trainer.custom_code.static_analysis import list_read_environment_variables
 from minrl.trainer.custom_code.task_protocols import Task
-from minrl.trainer.rewards.correctness import MAX_LISTED_VALUES, RewardGrade, list_distinct_values
-from minrl.trainer.rewards.reward_arguments import RewardFunction, RewardRow, build_reward_rows
+from minrl.trainer.models.thinking import text_after_thinking
+from minrl.trainer.rewards.correctness import MAX_LISTED_VALUES, RewardGrade, format_values, list_distinct_values
+from minrl.trainer.rewards.reward_arguments import CallingConvention, RewardFunction, RewardRow, build_reward_rows
 from minrl.trainer.rewards.reward_functions import (
     TrainerState,
     add_sequence_texts,
     build_shared_trl_kwargs,
     call_reward_function,
+    grade_with_reward_functions,
     load_reward_functions,
     task_decides_correctness,
 )
@@ -28,6 +33,7 @@ if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
 MAX_REGRADED = 256  # responses that a function grades again, with another form of its arguments
+_ADDRESS_OR_KEY = re.compile(r"(?:^|_)(?:KEY|TOKEN|SECRET|PASSWORD|URL|URI|HOST|PORT|ENDPOINT|API_BASE|HOME)$")
 ARGUMENT_CHARS, RESPONSE_CHARS, REFERENCE_CHARS = 160, 60, 40
 
 
@@ -71,10 +77,18 @@ def build_reward_report(
     lines.append(f"values for {len(grades):,} held-out responses before training, each with an example:")
     for name, function_values in values.items():
         lines += [f"  {name}", *_describe_values(function_values, responses)]
+    parts = [grade.graded.parts for grade in grades if grade.graded is not None]
+    for name in dict.fromkeys(name for numbers in parts for name in numbers if name not in values):
+        lines.append(f"  {name}: {format_values(list_distinct_values(numbers.get(name) for numbers in parts))}")
     lines.append(f"arguments for one response to problem {example.problem.id}:")
     lines += _describe_arguments(functions, example, row, config, state)
-    warnings = [_check_other_form(function, task, responses, config, state, tokenizer) for function in functions]
-    return RewardReport("\n".join(lines), list(filter(None, warnings)))
+    probe = _InputProbe(task, responses, config, state, tokenizer)
+    free_functions = [function for function in functions if not _may_call_a_service(function)]
+    warnings = [line for function in free_functions for line in probe.check_form(function)]
+    if config.prompt_in_solution_str and len(free_functions) == len(functions) and not task_decides_correctness(config):
+        warnings += probe.check_empty_responses()
+    warnings += _check_environment_variables(config)
+    return RewardReport("\n".join(lines), warnings)
 
 
 def _describe_values(values: Sequence[float | None], responses: GradedResponses) -> Iterator[str]:
@@ -119,6 +133,8 @@ def _describe_arguments(
     for lines, names in names_by_lines.items():
         yield f"  {', '.join(names)}"
         yield from lines
+    if any(_find_added_tag(function, rollout, row) for function in functions):
+        yield f"response begins with the prompt's {rollout.problem.thinking_tag!r}: a parameter completion does not"
     if passed.keys() & {"completions", "prompts", "prompt"}:
         yield _describe_prompt_form(row, config.params)
     if passed.keys() & {"solution_str", "solution_strs"}:
@@ -141,46 +157,104 @@ def _describe_prompt_form(row: RewardRow, params: Mapping[str, Any]) -> str:
     return f"prompts and completions are lists of messages, because {cause}"
 
 
-def _check_other_form(
-    function: RewardFunction,
-    task: Task,
-    responses: GradedResponses,
-    config: TaskConfig,
-    state: TrainerState,
-    tokenizer: PreTrainedTokenizerBase,
-) -> str | None:
-    """A warning if the function seems to expect another form of its arguments. Many functions hide their errors."""
-    if is_async(function.function) or getattr(function.function, "threaded", False):  # a service may charge for calls
-        return None
-    stride = math.ceil(len(responses.rollouts) / MAX_REGRADED)
-    rollouts = responses.rollouts[::stride]
-    all_values = [grade.values[function.name] for grade in responses.grades]
-    rows = build_reward_rows(task, [rollout.problem for rollout in rollouts])
+def _check_environment_variables(config: TaskConfig) -> Iterator[str]:
+    """Some recipes choose their reward's variant in this way. Addresses and keys belong in the environment."""
+    variables = list_read_environment_variables(TrialConfig(task=config))
+    if switches := [name for name in variables if not _ADDRESS_OR_KEY.search(name)]:
+        yield (
+            f"the task's code reads the environment variables {join_truncated(switches, 5)}, but changing them starts "
+            "no new trial. Pass values that affect rewards in task.reward_params"
+        )
 
-    def raises_a_score(other_rows: Sequence[RewardRow]) -> bool:
+
+class _InputProbe:
+    """Grades some responses again with other arguments, because many functions hide their errors."""
+
+    def __init__(
+        self,
+        task: Task,
+        responses: GradedResponses,
+        config: TaskConfig,
+        state: TrainerState,
+        tokenizer: PreTrainedTokenizerBase,
+    ) -> None:
+        self._task, self._config, self._state, self._tokenizer = task, config, state, tokenizer
+        stride = math.ceil(len(responses.rollouts) / MAX_REGRADED)
+        self._rollouts = responses.rollouts[::stride]
+        self._grades = responses.grades[::stride]
+        self._rows = build_reward_rows(task, [rollout.problem for rollout in self._rollouts])
+
+    def check_form(self, function: RewardFunction) -> Iterator[str]:
+        """Warns if the function seems to expect another form of its arguments."""
+        rollouts, rows = self._rollouts, self._rows
+        is_constant = len({grade.values[function.name] for grade in self._grades}) == 1
+        if function.reads_solution_str(rows[0]):
+            if self._config.prompt_in_solution_str is None and self._raises_a_score(
+                function, rollouts, add_sequence_texts(rows, rollouts, self._tokenizer)
+            ):
+                yield (
+                    f"{function.name} gives higher scores if solution_str begins with the prompt. Set "
+                    "task.prompt_in_solution_str=true if it was written for that, as in TinyZero, and otherwise false"
+                )
+        elif "completions" in function.keyword_parameters and is_constant:
+            is_text = isinstance(rows[0].prompt, str)
+            prompts = (rollout.problem.messages if is_text else rollout.problem.prompt for rollout in rollouts)
+            other_rows = [replace(row, prompt=prompt) for row, prompt in zip(rows, prompts, strict=True)]
+            if self._raises_a_score(function, rollouts, other_rows):
+                advice = "" if is_text else ": read completion[-1]['content'] in the function"
+                yield (
+                    f"{function.name} gives all responses one score, but higher ones if it gets "
+                    f"{'messages' if is_text else 'texts'}. Its {_describe_prompt_form(rows[0], self._config.params)}"
+                    f"{advice}"
+                )
+        elif tag := _find_added_tag(function, rollouts[0], rows[0]):
+            # Without the tag, unfinished thinking would look like an answer. That is no sign of a mistake.
+            untagged = [
+                replace(rollout, problem=replace(rollout.problem, thinking_tag=""))
+                if text_after_thinking(tag + rollout.response) is not None
+                else rollout
+                for rollout in rollouts
+            ]
+            if self._raises_a_score(function, untagged, rows):
+                yield (
+                    f"{function.name} gives higher scores without the prompt's {tag!r} at the start of response. If it "
+                    "adds this tag itself, rename its parameter response to completion"
+                )
+
+    def check_empty_responses(self) -> Iterator[str]:
+        """Warns if the rewards find the answer in the prompt."""
+        one_per_problem = {rollout.problem.id: rollout for rollout in self._rollouts}.values()
+        empty = [
+            replace(rollout, response="", response_ids=(), inserted=(), episode=None) for rollout in one_per_problem
+        ]
         try:
-            results = call_reward_function(function, rollouts, other_rows, config, state)
+            grades = grade_with_reward_functions(self._task, empty, self._config, self._state, self._tokenizer)
+        except (ConfigError, ServiceError):  # the rehearsal reports rewards that fail on an empty response
+            return
+        correct = sum(grade.graded is not None and grade.graded.verdict is Verdict.correct for grade in grades)
+        if correct:
+            yield (
+                f"an empty response counts as correct for {correct} of {len(empty)} problems, so the reward may read "
+                "its answer in the prompt. Set task.correct_by=FILE.py:FUNCTION to a function of the response alone"
+            )
+
+    def _raises_a_score(self, function: RewardFunction, rollouts: Sequence[Rollout], rows: Sequence[RewardRow]) -> bool:
+        try:
+            results = call_reward_function(function, rollouts, rows, self._config, self._state)
         except (ConfigError, ServiceError):  # it was not written for this form
             return False
-        pairs = zip(all_values[::stride], results, strict=True)
+        pairs = zip((grade.values[function.name] for grade in self._grades), results, strict=True)
         return any(new is not None and (old is None or new > old) for old, (new, _) in pairs)
 
-    if function.reads_solution_str(rows[0]):
-        if config.prompt_in_solution_str is None and raises_a_score(add_sequence_texts(rows, rollouts, tokenizer)):
-            return (
-                f"{function.name} gives higher scores if solution_str begins with the prompt. Set "
-                "task.prompt_in_solution_str=true if it was written for that, as in TinyZero, and otherwise false"
-            )
-    elif "completions" in function.keyword_parameters and len(set(all_values)) == 1:
-        is_text = isinstance(rows[0].prompt, str)
-        prompts = (rollout.problem.messages if is_text else rollout.problem.prompt for rollout in rollouts)
-        if raises_a_score([replace(row, prompt=prompt) for row, prompt in zip(rows, prompts, strict=True)]):
-            advice = "" if is_text else ": read completion[-1]['content'] in the function"
-            return (
-                f"{function.name} gives all responses one score, but higher ones if it gets "
-                f"{'messages' if is_text else 'texts'}. Its {_describe_prompt_form(rows[0], config.params)}{advice}"
-            )
-    return None
+
+def _may_call_a_service(function: RewardFunction) -> bool:
+    return is_async(function.function) or bool(getattr(function.function, "threaded", False))
+
+
+def _find_added_tag(function: RewardFunction, rollout: Rollout, row: RewardRow) -> str:
+    """The end of the prompt that minrl puts before this function's `response`; mostly ""."""
+    is_plain = function.detect_convention(row) is CallingConvention.plain
+    return rollout.problem.thinking_tag if is_plain and "response" in function.keyword_parameters else ""
 
 
 def _shorten(value: object, limit: int) -> str:

@@ -17,7 +17,7 @@ from tests.sweeps.conftest import SECOND_LONG
 
 pytestmark = [pytest.mark.long, pytest.mark.usefixtures("store_of_runs")]
 
-EVALUATED = [*SECOND_LONG, "evaluation.final_k=2"]
+EVALUATED = [*SECOND_LONG, "evaluation.final_k=2", "evaluation.last_weights_k=1"]
 GRPO = {"grpo": ["algorithm=grpo"]}
 
 

@@ -1,5 +1,7 @@
 """Small recipes in the forms of public ones get their prompts, rewards and verdicts, or a warning."""
 
+from dataclasses import replace
+
 import pytest
 
 from minrl.core.errors import ConfigError
@@ -27,16 +29,17 @@ def near(completions, answer, **kwargs):
 RESPONSES = ("<40>", "<41>", "90")
 
 
-def grade_with_report(config):
+def grade_with_report(config, responses=RESPONSES, thinking_tag=""):
     """The prompt, the graded group and the report."""
     tokenizer = build_character_tokenizer()
     tokenizer.chat_template = config.model.chat_template or TEMPLATE
     task = load_task(config.task)
     [problem] = task.heldout()
     [prompt] = encode_prompts(tokenizer, [problem])
+    problem = replace(problem, thinking_tag=thinking_tag)
     rollouts = [
         Rollout(problem, index, tuple(prompt), tuple(tokenizer.encode(text)), text, "stop")
-        for index, text in enumerate(RESPONSES)
+        for index, text in enumerate(responses)
     ]
     reports = []
     [group] = grade_rollouts(task, [rollouts], config.task, None, tokenizer, reports.append)
@@ -99,3 +102,31 @@ def test_a_system_message_that_breaks_a_reward_for_texts_is_named(settings):
         2
     ]
     assert ["task.params.system" in line for line in report.warnings] == [True] * len(settings)
+
+
+@pytest.mark.parametrize(("question", "warnings"), [("What is 1*40?", 1), ("What is 5*8?", 0)])
+def test_a_reward_that_finds_its_answer_in_the_prompt(question, warnings):
+    code = "f = lambda solution_str, ground_truth: ground_truth in solution_str"
+    config = configured(code, "task.prompt_in_solution_str=true", row={"prompt": question, "answer": "40"})
+    assert ["task.correct_by" in line for line in grade_with_report(config)[2].warnings] == [True] * warnings
+
+
+@pytest.mark.parametrize(
+    ("code", "warnings"),
+    [
+        ("f = lambda response: ('<think>' + response).count('<think>') == 1", 1),
+        ("f = lambda completion: ('<think>' + completion).count('<think>') == 1", 0),
+        ("f = lambda response: '40' in response.rpartition('</think>')[2].partition('<think>')[0]", 0),
+    ],
+)
+def test_a_reward_that_adds_the_thinking_tag_itself(code, warnings):
+    report = grade_with_report(configured(code), ("so</think>40", "40, or"), "<think>")[2]
+    assert ["<think>" in line for line in report.warnings] == [True] * warnings
+
+
+@pytest.mark.parametrize(("variable", "warnings"), [("WITH_LENGTH", 1), ("OPENAI_API_KEY", 0)])
+def test_a_switch_in_the_environment_is_named(variable, warnings):
+    code = f"import os\nf = lambda response: {{'score': 0, 'bonus': os.getenv('{variable}') == 'on'}}"
+    report = grade_with_report(configured(code))[2]
+    assert [variable in line for line in report.warnings] == [True] * warnings
+    assert "bonus: 0" in report.text
