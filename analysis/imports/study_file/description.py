@@ -34,9 +34,10 @@ _TEXT = _CELL | {"minLength": 1}
 _TEXTS = _TEXT | {"type": [*_CELL["type"], "array"], "items": _TEXT | {"type": _SCALAR_TYPES}}
 _TEXT_MAPPING: Schema = {"type": "object", "additionalProperties": {"type": _SCALAR_TYPES}}
 _FILTER: Schema = {"type": "object", "additionalProperties": {"type": _TEXTS["type"], "items": _CELL}}
+_OF_METRIC = {"from": _CELL, "where": _FILTER, "unit": _CELL, "better": one_of(["higher", "lower", None])}
 _METRIC: Schema = {
     "type": [*_CELL["type"], "object"],
-    "properties": {"from": _CELL, "where": _FILTER, "unit": _CELL, "better": one_of(["higher", "lower", None])},
+    "properties": _OF_METRIC,
     "additionalProperties": False,
 }
 

@@ -253,7 +253,8 @@ def test_endpoint_names_and_descriptions_are_stable() -> None:
         f"{when}/all/{name}" for when in ("final", "averaged") for name in ("average_at_*", "pass_at_*", "problems")
     }
     base = {"base_final/all/average_at_*", "base_final/all/problems"}
-    assert set(KEY_PATTERNS) == trained | base | after | {"averaged/all/power", keys.RESPONSE_LENGTH_MEAN}
+    guessed = {f"{section}/guessed_verdicts" for section in ("reward", "val/all", "final/all", "averaged/all")}
+    assert set(KEY_PATTERNS) == trained | base | after | guessed | {"averaged/all/power", keys.RESPONSE_LENGTH_MEAN}
 
 
 @pytest.mark.parametrize(

@@ -90,7 +90,8 @@ def test_a_sweep_from_before_cleaning_keeps_its_trials_and_its_leak_is_named(
     rows = sums(range(30))
     twins = [{**row, "question": row["question"].replace(" + ", "+")} for row in rows]
     settings = small_settings(write_model(tmp_path / "model"), write_rows(tmp_path / "mine.jsonl", rows + twins))
-    assert minrl("sweep", str(write_spec(overrides=[*settings, "task.clean=false"])), "--offline")[0] == 0
+    as_then = [*settings, "task.clean=false", "task.group_lookalikes=false"]
+    assert minrl("sweep", str(write_spec(overrides=as_then)), "--offline")[0] == 0
     plan = read_plan(recorded_here / "small")
     write_plan(recorded_here / "small", {**plan, "overrides": settings})  # then, the file did not name the setting
     code, printed = minrl("sweep", str(write_spec(overrides=settings)), "--dry-run")

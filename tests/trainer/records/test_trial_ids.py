@@ -46,6 +46,7 @@ OTHERS = {
     **{"model.others": {"teacher": "some/model"}, "optim.optimizer": "sgd"},
     **{"task.reward": "statistics:mean", "task.reward_weights": [2.0]},
     "task.stops": ["x"],
+    "task.environment": "argparse:Namespace",
     "task.prompt_in_solution_str": True,
     **{"task.tools": "statistics:mean", "task.max_turns": 3, "task.tool_errors": "reply", "task.tool_timeout_s": 2.5},
 }
