@@ -6,7 +6,7 @@ The manual's table of families comes from `tests.model_families.FAMILIES`.
 import pytest
 
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
-from tests.model_families import FAMILIES, load_as_user, logprob_gap, write_family
+from tests.model_families import FAMILIES, load_as_user, load_declared_class, logprob_gap, write_family
 from tests.small_model import small_settings, sums, write_rows
 from tests.sweeps.studies.rehearsal.test_rehearsal import in_this_process  # noqa: F401
 
@@ -59,7 +59,8 @@ def test_a_model_family_works_end_to_end(name, rank, minrl, write_spec, trained_
     if rank:
         from peft import PeftModel
 
-        assert logprob_gap(policy, PeftModel.from_pretrained(original, trial.path / "policy" / "adapter")) < 1e-4
+        adapted = PeftModel.from_pretrained(load_declared_class(base), trial.path / "policy" / "adapter")
+        assert logprob_gap(policy, adapted) < 1e-4
     succeed("evaluate", str(trial.path), "--k", "1")
 
 
