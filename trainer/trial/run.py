@@ -1,7 +1,10 @@
 """One trial, on one page: restore, then step, evaluate, record and checkpoint, then finish.
 
 Everything else attaches as a `TrialCallback` (callbacks.py). To add a check, write a subclass with a method such as
-``on_step_end(self, trial, step, metrics)``, and list it in `_default_callbacks`.
+``on_step_end(self, trial, step, metrics)``, and list it in `_default_callbacks`. Any error that it raises fails the
+trial, which keeps its last checkpoint.
+
+A trunk is the common beginning of several trials. It runs through this loop once, with the same default callbacks.
 
 A trial is a generator, so that its caller can stop it between two steps. Closing it writes a checkpoint. If the process
 is killed, the next call repeats the steps since the last checkpoint, bit for bit on a CPU.
