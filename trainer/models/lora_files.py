@@ -18,7 +18,12 @@ from transformers import PreTrainedModel
 from minrl.core.files import read_json, reset_file_permissions, translate_disk_errors, write_json
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.machine import ADAPTER_DIR
-from minrl.trainer.models.adapter_names import ADAPTER_WEIGHTS_FILE, PEFT_PREFIX, find_training_adapter
+from minrl.trainer.models.adapter_names import (
+    ADAPTER_CONFIG_FILE,
+    ADAPTER_WEIGHTS_FILE,
+    PEFT_PREFIX,
+    find_training_adapter,
+)
 from minrl.trainer.models.adapter_weights import NamedWeights, get_base_tensors, iter_weight_entries, merge_adapters
 from minrl.trainer.models.base_files import CONFIG_FILE, complete_from_base, set_saved_dtype
 from minrl.trainer.models.build import load_hf_config, load_policy
@@ -87,12 +92,8 @@ def merge_saved_adapter(folder: Path, base: str | None = None) -> None:
     from peft import PeftConfig
 
     base = base or PeftConfig.from_pretrained(folder / ADAPTER_DIR).base_model_name_or_path
-    rounding = (
-        read_json(folder / ADAPTER_DIR / ROUNDING_FILE) if (folder / ADAPTER_DIR / ROUNDING_FILE).is_file() else {}
-    )
-    model = load_policy(base, torch.bfloat16 if rounding else torch.float32)
-    _load_adapter(model, folder)
-    merged_dtype = torch.bfloat16 if "dtype" in rounding else torch.float32
+    model = load_adapted_model(folder, base, torch.float32)
+    merged_dtype = torch.bfloat16 if _is_rounded_sum(folder) else torch.float32
     with tempfile.TemporaryDirectory(dir=folder, prefix=".merged") as temporary:
         _save_merged_model(model, Path(temporary), iter_merged_weights(model), merged_dtype)
         complete_from_base(resolve_model_folder(base), Path(temporary))
@@ -123,7 +124,7 @@ def read_separate_adapter_rank(folder: Path, dtype: torch.dtype) -> int:
     """The rank of the adapters among `load_adapted_weights`; 0 if they are merged."""
     if dtype is torch.float32 or _is_rounded_sum(folder):
         return 0
-    return int(read_json(folder / ADAPTER_DIR / "adapter_config.json")["r"])
+    return int(read_json(folder / ADAPTER_DIR / ADAPTER_CONFIG_FILE)["r"])
 
 
 def _is_rounded_sum(folder: Path) -> bool:
@@ -140,7 +141,7 @@ def read_saved_adapter_rank(folder: Path | str, dtype: torch.dtype) -> int:
         or load_hf_config(folder).dtype is not torch.float32
     ):
         return 0
-    return int(read_json(adapter / "adapter_config.json")["r"])
+    return int(read_json(adapter / ADAPTER_CONFIG_FILE)["r"])
 
 
 def load_unmerged_weights(folder: Path | str, dtype: torch.dtype) -> Iterator[tuple[str, Tensor]]:
@@ -162,7 +163,7 @@ def _load_adapter(model: PreTrainedModel, folder: Path) -> None:
 
     Release 0.5 also saved untrained adapters for the frozen parts that read images. They change no output.
     """
-    settings = read_json(folder / ADAPTER_DIR / "adapter_config.json")
+    settings = read_json(folder / ADAPTER_DIR / ADAPTER_CONFIG_FILE)
     frozen = {name for name, parameter in model.named_parameters() if not parameter.requires_grad}
     add_lora_adapters(model, ModelConfig(lora_rank=settings["r"], lora_alpha=settings["lora_alpha"]), seed=0)
     state = {}
