@@ -129,7 +129,7 @@ def evaluate_claims(
     """A verdict on every claim, in the order of the claims file.
 
     catalogue: by default the claims of arXiv 2504.11343.
-    about: what the verdicts apply to; by default what the design of the runs allows (`subject`).
+    about: what the verdicts apply to; by default what the design of the runs allows (`choose_inference_scope`).
     budgets: also finds the verdicts that change at these budgets, if the runs have logged them.
     by_value: also finds the verdicts at each value of the axes.
     only: the ids of the claims to test. They are still corrected for all claims of their question.

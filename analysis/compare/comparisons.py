@@ -24,7 +24,7 @@ from minrl.analysis.compare.interval_width import WidthAnalyzer, WidthBreakdown
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.over_problems import ProblemIntervalEstimator
 from minrl.analysis.compare.request import ComparisonOptions, ComparisonRequest, HypothesisKind
-from minrl.analysis.compare.selection import check_comparable_settings, select_compared_runs
+from minrl.analysis.compare.selection import RunSelection, check_comparable_settings, select_compared_runs
 from minrl.analysis.compare.subtract import compute_unit_differences, with_common_endpoint
 from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.benchmarks import (
@@ -268,12 +268,10 @@ class Comparisons:
         if self.budget is not XAxis.step and name in END_SCORE_ALIASES:
             return "score"  # the final evaluation exists only at the end of a run
         check_budget_supported(name, self.budget)
-        if name not in END_SCORE_ALIASES or variant is not None:
-            return (
-                EndScoreResolver(self.histories).resolve(name, self._list_ended_run_ids(variant))
-                if name in END_SCORE_ALIASES
-                else name
-            )
+        if name not in END_SCORE_ALIASES:
+            return name
+        if variant is not None:
+            return EndScoreResolver(self.histories).resolve(name, self._list_ended_run_ids(variant))
         return self.runs.cached((Comparisons.resolve_endpoint, name), lambda: self._choose_common_end_score(name))
 
     def _choose_common_end_score(self, name: str) -> str:
@@ -307,15 +305,11 @@ class Comparisons:
         definition = rename_accuracy_endpoint(label_end_score(endpoint, definition, runs.all_keys), runs)
         if name := next((name for name, key in self.benchmarks.items() if key == endpoint), None):
             definition = definition.with_description(*label_end_metric(endpoint, name))
-        # A final score has no early and late steps.
-        if runs.has_one_step or (
+        is_final_score = runs.has_one_step or (
             is_imported(runs) and complete_metric_key(definition.key, runs.logged) in runs.logged_once
-        ):
-            return (
-                definition
-                if definition.curve_words == definition.label
-                else definition.with_description("", definition.subject)
-            )
+        )
+        if is_final_score and definition.curve_words != definition.label:  # it has no early and late steps
+            return definition.with_description("", definition.subject)
         return definition
 
     def _build_benchmark_mean(self) -> Endpoint:
@@ -343,24 +337,20 @@ class Comparisons:
             reject_tuning_runs(self.runs)
         key = (of, against, self.resolve_endpoint(endpoint), *(at or {}).items())
         if key not in self._differences:
-            request, values = self._compute_unit_differences(of, against, endpoint, at)
-            metric = request.endpoint
-            definition, scale = self.get_endpoint_definition(metric), self.display_scale(metric)
-            sides = request.of, request.against
-            difference = estimate_difference(*sides, definition, self.budget, values, self.looks, scale)
-            without_collapsed = difference.without_collapsed and replace(difference.without_collapsed, metric=metric)
-            difference = replace(
-                difference, metric=metric, is_checked=self.collapses.is_checked, without_collapsed=without_collapsed
-            )
-            self._differences[key] = self._add_problem_interval(difference, definition)
+            selection = self._select_runs(of, against, at)
+            request, values = self._subtract_runs(selection, endpoint, at)
+            self._differences[key] = self._estimate_mean(request, values)
         return self._differences[key]
 
-    def _compute_unit_differences(
-        self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None
-    ) -> tuple[ComparisonRequest, UnitDifferences]:
+    def _select_runs(self, of: Side, against: Side, at: Mapping[str, Any] | None = None) -> RunSelection:
         sides = list_side_variants(of), list_side_variants(against)
         self.runs.check_variants([name for side in sides for name in side if name not in self.variants])
-        selection = select_compared_runs(self.runs, *sides, at)
+        return select_compared_runs(self.runs, *sides, at)
+
+    def _subtract_runs(
+        self, selection: RunSelection, endpoint: str, at: Mapping[str, Any] | None = None
+    ) -> tuple[ComparisonRequest, UnitDifferences]:
+        sides = selection.of, selection.against
         differing = []
         if self._checks:
             differing = check_comparable_settings(self.runs, selection, self._varied_settings, self._warns)
@@ -368,15 +358,23 @@ class Comparisons:
             self.resolve_endpoint(endpoint), *sides, HypothesisKind.description, at=at or {}, budget=self.budget
         )
         request = with_common_endpoint(self.runs, selection, request, self.options)
-        request = (
-            replace(request, custom_endpoint=self.get_endpoint_definition(BENCHMARK_MEAN))
-            if request.endpoint == BENCHMARK_MEAN
-            else request
-        )
+        if request.endpoint == BENCHMARK_MEAN:
+            request = replace(request, custom_endpoint=self.get_endpoint_definition(BENCHMARK_MEAN))
         values = compute_unit_differences(self.runs, selection, request, self.options)
         if differing and not self.options.accept:
             values = replace(values, conditions=(*values.conditions, make_settings_failure(differing)))
         return request, values
+
+    def _estimate_mean(self, request: ComparisonRequest, values: UnitDifferences) -> PairedDifference:
+        metric = request.endpoint
+        definition, scale = self.get_endpoint_definition(metric), self.display_scale(metric)
+        sides = request.of, request.against
+        difference = estimate_difference(*sides, definition, self.budget, values, self.looks, scale)
+        without_collapsed = difference.without_collapsed and replace(difference.without_collapsed, metric=metric)
+        difference = replace(
+            difference, metric=metric, is_checked=self.collapses.is_checked, without_collapsed=without_collapsed
+        )
+        return self._add_problem_interval(difference, definition)
 
     def _add_problem_interval(self, difference: PairedDifference, definition: Endpoint) -> PairedDifference:
         """Adds the interval over problems to the difference of two single runs."""
@@ -396,11 +394,9 @@ class Comparisons:
                 NoteKind.no_interval, [difference.of], f"{difference.of} ({interval})", "no interval over problems"
             )
             return replace(difference, notes=(*difference.notes, note))
-        return (
-            difference
-            if interval is None
-            else replace(difference, method=ComparisonMethod.problems, over_problems=interval)
-        )
+        if interval is None:
+            return difference
+        return replace(difference, method=ComparisonMethod.problems, over_problems=interval)
 
     def variant_sd(self, variant: str, endpoint: str) -> float:
         """The standard deviation of a variant's runs at equal steps; NaN with fewer than two."""
@@ -423,14 +419,14 @@ class Comparisons:
         """
         if self.budget is not XAxis.step:
             return None
-        requests_and_values = (self._compute_unit_differences(variant, against, STEADY_SCORE) for variant in of)
+        requests_and_values = (self._subtract_runs(self._select_runs(variant, against), STEADY_SCORE) for variant in of)
         for endpoint, group in groupby(requests_and_values, lambda pair: pair[0].endpoint):
             self._widths.read(endpoint, [values for _, values in group])
         return self._widths.advice([self.width(variant, against) for variant in of], [*of, against])
 
     def width(self, of: str, against: str) -> WidthBreakdown | None:
         """What causes the width of the interval of held-out accuracy; None if this is not recorded."""
-        request, values = self._compute_unit_differences(of, against, STEADY_SCORE)
+        request, values = self._subtract_runs(self._select_runs(of, against), STEADY_SCORE)
         return self._widths.decompose(request.endpoint, values)
 
     scale = former_name_of("display_scale")

@@ -9,7 +9,7 @@ import numpy as np
 
 from minrl.analysis.compare import conditions
 from minrl.analysis.compare.base_noise import estimate_shared_base_variance
-from minrl.analysis.compare.before_training import check_initial_scores
+from minrl.analysis.compare.before_training import InitialScoreCheck, check_initial_scores
 from minrl.analysis.compare.compared_runs import ComparedRuns
 from minrl.analysis.compare.compared_sides import ComparedSides
 from minrl.analysis.compare.conditions import Condition, merge_failed_conditions
@@ -24,7 +24,7 @@ from minrl.analysis.compare.provenance import read_provenance
 from minrl.analysis.compare.reversals import SignChange, find_sign_change, note_sign_change
 from minrl.analysis.compare.run_usage import NO_PARTNER, NOT_MEASURED, RunUsage
 from minrl.analysis.compare.same_measure import check_same_measure, note_setting_assumptions
-from minrl.analysis.compare.same_problems import bound_unshared_effect, check_same_problems
+from minrl.analysis.compare.same_problems import UnsharedProblems, bound_unshared_effect, check_same_problems
 from minrl.analysis.compare.selection import (
     PairKey,
     RunIdsByPair,
@@ -110,7 +110,7 @@ def add_conditions(
     measured: Mapping[str, RunMeasurement],
     sparse_failure: Condition | None,
 ) -> UnitDifferences:
-    """Adds the conditions, the remarks and the value of each run."""
+    """Adds the conditions, the cases that a test must withstand, the remarks, and the value of each run."""
     complete = {run.run_id for run in values.accounts if run.used and run.condition is CompletionStatus.complete}
     at_steps = {run: measurement for run, measurement in measured.items() if run in complete and compared.at_steps}
     variants = compared.selection.of, compared.selection.against
@@ -129,69 +129,73 @@ def add_conditions(
         # Some checks skip the base model. They must still compare the two trained variants.
         leaders = [row[0] for row in sides[1].values()]
         runs = replace(runs, variants=(variants[0], variants[1][:1]), sides=(runs.sides[0], leaders))
+
     unshared = bound_unshared_effect(runs)
     initial_check = check_initial_scores(runs)
+    checked = _check_conditions(compared, runs, measured, initial_check, unshared, sparse_failure)
+
+    cases = list(values.alternatives)
+    if runs.is_held_out and compared.at_steps and compared.endpoint.measure is late_mean:
+        cases += _make_last_step_case(compared, values, sides, measured)
+    if initial_check.scores is not None and not compared.options.accept:
+        cases += _make_gain_case(compared, values, sides, measured, initial_check.scores)
+    if unshared is not None and not compared.options.accept:
+        cases += [_make_shifted_case(values, sign * unshared.reach, Doubt.problems) for sign in (1, -1)]
+    sign_change = _find_sign_change(compared, values, sides, measured)
+    if sign_change is not None:
+        cases += sign_change.extremes
+
+    trained = [run for run in values.accounts if run.used and not run.is_untrained]
+    until = _find_cutoff_step(compared, trained)
+    cost = measure_cost_ratio(runs, until)
+    unit = LOG_RATIO if compared.is_log else compared.request.measured.unit
+    remarks = [*note_sign_change(runs, sign_change, unit), *note_large_cost(runs, cost)]
+    if compared.request.compared_at is XAxis.step:
+        remarks += _note_step_differences(compared, trained, at_steps, until)
+    remarks += filter(None, (initial_check.note, unshared.note if unshared else None, *note_setting_assumptions(runs)))
+    remarks += build_training_notes(runs, compared.request.compared_at)
+
+    by_run = dict(zip(compared.histories.run_ids, compared.histories.values(compared.endpoint).tolist(), strict=True))
+    if compared.at_steps:
+        by_run |= {run: measurement.value for run, measurement in measured.items()}
+    return replace(
+        values,
+        conditions=checked,
+        alternatives=tuple(cases),
+        remarks=tuple(remarks),
+        until=until,
+        cost=cost,
+        by_run=by_run,
+    )
+
+
+def _check_conditions(
+    compared: ComparedSides,
+    runs: ComparedRuns,
+    measured: Mapping[str, RunMeasurement],
+    initial_check: InitialScoreCheck,
+    unshared: UnsharedProblems | None,
+    sparse_failure: Condition | None,
+) -> tuple[Condition, ...]:
     measure = check_same_measure(runs)
     problems = check_same_problems(runs, unshared is not None)
     has_known_cause = merge_failed_conditions([measure, problems]) is not None
     if initial_check.failure is not None and not has_known_cause:
         measure = initial_check.failure
-    checked = (
-        *conditions.check_not_draft(runs, compared.options.names_metric),
-        measure,
-        problems,
-        sparse_failure
-        or (conditions.check_same_steps(runs) if compared.at_steps else Condition(conditions.SAME_STEPS)),
-        conditions.make_non_positive_failure()
-        if compared.is_log and len(compared.to_test_scale(measured)) < len(measured)
-        else conditions.check_one_value_per_run(runs),
-        conditions.check_all_runs_present(is_counted=runs.are_planned),
-    )
-    full_length = dict(
-        zip(compared.histories.run_ids, compared.histories.values(compared.endpoint).tolist(), strict=True)
-    )
-    trained = [run for run in values.accounts if run.used and not run.is_untrained]
-    until = _find_cutoff_step(compared, trained)
-    alternatives = list(values.alternatives)
-    if runs.is_held_out and compared.at_steps and compared.endpoint.measure is late_mean:
-        alternatives += _make_last_step_case(compared, values, sides, measured)
-    if (
-        initial_check.scores is not None
-        and not compared.options.accept
-        and isinstance(compared.request.measured, Endpoint)
-    ):
-        gain_by_run = dict.fromkeys(measured, 0.0)  # the base model has gained nothing
-        gain_by_run |= {run: measured[run].value - initial for run, initial in initial_check.scores.items()}
-        gains = _recompute_differences(values, sides, compared.average_sides(sides, gain_by_run))
-        alternatives.append(SensitivityCase(Doubt.before_training, gains.values, gains.bases, samples=gains.samples))
-    if unshared is not None and not compared.options.accept:
-        alternatives += [_make_shifted_case(values, sign * unshared.reach, Doubt.problems) for sign in (1, -1)]
-    sign_change = _find_sign_change(compared, values, sides, measured)
-    if sign_change is not None:
-        alternatives += sign_change.extremes
-    axis_notes = note_sign_change(runs, sign_change, LOG_RATIO if compared.is_log else compared.request.measured.unit)
-    cost = measure_cost_ratio(runs, until)
-    score_notes = filter(
-        None, (initial_check.note, unshared.note if unshared else None, *note_setting_assumptions(runs))
-    )
-    step_notes = (
-        _note_step_differences(compared, trained, at_steps, until) if compared.request.compared_at is XAxis.step else ()
-    )
-    return replace(
-        values,
-        conditions=tuple(condition.accepting() for condition in checked) if compared.options.accept else checked,
-        until=until,
-        alternatives=tuple(alternatives),
-        cost=cost,
-        remarks=(
-            *axis_notes,
-            *note_large_cost(runs, cost),
-            *step_notes,
-            *score_notes,
-            *build_training_notes(runs, compared.request.compared_at),
-        ),
-        by_run=full_length | {run: measurement.value for run, measurement in measured.items() if compared.at_steps},
-    )
+    if sparse_failure is not None:
+        steps = sparse_failure
+    elif compared.at_steps:
+        steps = conditions.check_same_steps(runs)
+    else:
+        steps = Condition(conditions.SAME_STEPS)
+    if compared.is_log and len(compared.to_test_scale(measured)) < len(measured):
+        one_value = conditions.make_non_positive_failure()
+    else:
+        one_value = conditions.check_one_value_per_run(runs)
+    all_runs = conditions.check_all_runs_present(is_counted=runs.are_planned)
+    draft = conditions.check_not_draft(runs, compared.options.names_metric)
+    checked = (*draft, measure, problems, steps, one_value, all_runs)
+    return tuple(condition.accepting() for condition in checked) if compared.options.accept else checked
 
 
 def check_interpolation(
@@ -251,6 +255,21 @@ def _make_last_step_case(
     if two_sided_p_value(replace(change, shared_variance=0.0).estimate(ONE_LOOK)) < _LAST_STEP_ALPHA:
         last = _recompute_differences(values, sides, compared.average_sides(sides, lasts))
         yield SensitivityCase(Doubt.last_step, last.values, last.bases, samples=last.samples)
+
+
+def _make_gain_case(
+    compared: ComparedSides,
+    values: UnitDifferences,
+    sides: Sequence[RunIdsByPair],
+    measured: Mapping[str, RunMeasurement],
+    initial_scores: Mapping[str, float],
+) -> Iterator[SensitivityCase]:
+    """The differences of the gains since step 0, if the endpoint has a value for each run."""
+    if isinstance(compared.request.measured, Endpoint):
+        gain_by_run = dict.fromkeys(measured, 0.0)  # the base model has gained nothing
+        gain_by_run |= {run: measured[run].value - initial for run, initial in initial_scores.items()}
+        gains = _recompute_differences(values, sides, compared.average_sides(sides, gain_by_run))
+        yield SensitivityCase(Doubt.before_training, gains.values, gains.bases, samples=gains.samples)
 
 
 def _find_cutoff_step(compared: ComparedSides, trained: Sequence[RunUsage]) -> int | None:

@@ -56,6 +56,7 @@ from minrl.analysis.measures.statuses import CompletionStatus, find_endpoint_sta
 from minrl.analysis.statistics.means import ALPHA, MIN_UNITS, Array, MeanEstimate, as_float
 from minrl.analysis.statistics.power import TARGET_POWER, power_at_noncentrality, required_noncentrality
 from minrl.core.errors import ConfigError
+from minrl.core.former import former_name_of
 from minrl.core.values import pluralize
 
 _SUSPICIOUS_MARGIN = 25  # points; such a margin was probably meant as 0.25 points
@@ -90,13 +91,15 @@ class MarginPower:
     """How well a margin suits a CI job, if its new runs have the baseline's standard deviation `sd`.
 
     passing: the chance that an unchanged trainer passes a test. margin: the one that raises this chance to 80%.
-    noticed: the loss that fails the job with a chance of 80%.
+    detectable_loss: the loss that fails the job with a chance of 80%.
     """
 
     sd: float
     passing: float
     margin: float
-    noticed: float
+    detectable_loss: float
+
+    noticed = former_name_of("detectable_loss")
 
     @property
     def is_too_small(self) -> bool:
@@ -486,7 +489,7 @@ def list_requirement_warnings(result: RequirementResult) -> list[str]:
     of, against = difference.of, difference.against
     if fit is not None and fit.is_too_small:
         sd, margin, noticed = (
-            format_in_metric_scale(difference, value, 3, "") for value in (fit.sd, fit.margin, fit.noticed)
+            format_in_metric_scale(difference, value, 3, "") for value in (fit.sd, fit.margin, fit.detectable_loss)
         )
         if difference.is_tested:
             effect = f"an unchanged trainer passes only {fit.passing:.0%} of such jobs"
