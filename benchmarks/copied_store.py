@@ -62,7 +62,7 @@ def fill_mlflow_store(runs_dir: Path, sweep: str) -> None:
                 placeholders = ", ".join("?" * len(values[0]))
                 inserted = (tuple(row.values()) for row in values)
                 database.executemany(f"INSERT INTO {table} ({names}) VALUES ({placeholders})", inserted)
-    finish_sweep_run(uri, parent, {row.path.name: str(row.standing) for row in rows})
+    finish_sweep_run(uri, parent, {row.path.name: str(row.state) for row in rows})
 
 
 def _read_template_run(database: sqlite3.Connection, run_id: str) -> tuple[DatabaseRow, DatabaseRow]:

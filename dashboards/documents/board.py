@@ -68,19 +68,19 @@ def _build_board_from_ledger(session: DashboardSession, name: str, runs: Runs | 
 
 
 def _build_trial_cell(row: TrialRow, session: DashboardSession, trial_alarms: Sequence[str]) -> TrialCell:
-    running = row.standing is TrialState.running
-    reason = row.reason or (INTERRUPTED_REASON if row.standing is TrialState.interrupted else None)
+    running = row.state is TrialState.running
+    reason = row.reason or (INTERRUPTED_REASON if row.state is TrialState.interrupted else None)
     # For example the path of a corrupted file: exported pages are shared, and must not contain local paths.
     if reason is not None:
         reason = reason.replace(f"{session.runs_dir}{os.sep}", "")
     return {
-        "standing": str(row.standing),
+        "standing": str(row.state),
         "step": row.step,
         "steps": row.steps,
         "accuracy": row.accuracy,
         "is_score": row.score is not None,
         "seconds_left": row.seconds_left if running else None,
-        "doing": row.doing,
+        "doing": row.phase,
         "reason": reason,
         "alarms": list(trial_alarms),
     }

@@ -39,7 +39,7 @@ def _summarize_sweep(sweep: SubmittedSweep, is_shown: bool) -> dict[str, Any]:
         "submitted": sweep.date,
         "about": sweep.about,
         "notes": [*sweep.notes, GUESSED_NOTE.capitalize()] if is_guessed else list(sweep.notes),
-        "states": dict(Counter(str(row.standing) for row in sweep.rows)),
+        "states": dict(Counter(str(row.state) for row in sweep.rows)),
         "accuracy": [min(means), max(means)] if means else None,
         "shown": is_shown,
         "problem": sweep.problem,

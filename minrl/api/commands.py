@@ -237,9 +237,8 @@ def print_trials_for_claims(file: str, request: ClaimsRequest) -> None:
         raise ConfigError("--json needs verdicts, and --check makes none: leave one of them out")
     if request.runs.reading != ReadOptions():
         raise ConfigError("--check reads no runs: leave out the options for reading runs")
-    from minrl.sweeps.studies.claims.required_trials import (
-        print_required_trials,  # only here, because it takes a second
-    )
+    # Imported here, because it takes a second.
+    from minrl.sweeps.studies.claims.required_trials import print_required_trials
 
     print_required_trials(file, request.runs.names, request.runs.runs_dir, open_console())
 
@@ -247,9 +246,9 @@ def print_trials_for_claims(file: str, request: ClaimsRequest) -> None:
 def run_claims(request: ClaimsRequest, notes: NoteLogger) -> tuple[ClaimResults, list[str]]:
     """Returns the verdicts, and a line for each incomplete sweep. Writes nothing."""
     from minrl.analysis.claims.claims_file import find_claims_file, load_claims
-    from minrl.analysis.claims.confirmations import (
-        parse_claim_ids,  # only here, so that the other commands start faster
-    )
+
+    # Imported here, so that the other commands start faster.
+    from minrl.analysis.claims.confirmations import parse_claim_ids
     from minrl.analysis.claims.evaluate import parse_inference_scope
 
     if not request.runs.names:

@@ -22,9 +22,8 @@ def format_result_json(result: DifferenceTable | Gate | ClaimResults) -> str:
         raise ConfigError(
             f"a {type(result).__name__} has no JSON: give the result of study.table, study.require or study.test_claims"
         )
-    from minrl.analysis.publication.verdicts.files import (
-        verdicts_to_json,  # only here, so that `minrl compare` starts faster
-    )
+    # Imported here, so that `minrl compare` starts faster.
+    from minrl.analysis.publication.verdicts.files import verdicts_to_json
 
     return verdicts_to_json(result.verdicts)
 

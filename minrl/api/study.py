@@ -227,9 +227,8 @@ class Study(StudyRuns):
         Returns:
             The path of the file.
         """
-        from minrl.dashboards.documents.session import (
-            DashboardSession,  # only here, because they take a second to import
-        )
+        # Imported here, because they take a second to import.
+        from minrl.dashboards.documents.session import DashboardSession
         from minrl.dashboards.report import choose_report_path, write_html_report
 
         sources = self._named

@@ -29,7 +29,8 @@ from minrl.sweeps.other_trainers.consent import require_command_consent
 from minrl.sweeps.planning.code import hash_from_copy
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.progress.conclusion import print_next_commands
-from minrl.sweeps.running.preparation import Submission, check_machine
+from minrl.sweeps.running.preparation import Submission
+from minrl.sweeps.running.sweep_checks import check_machine
 from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.studies.rehearsal.results import Rehearsal
 

@@ -24,8 +24,9 @@ from minrl.sweeps.planning.trials import (
 )
 from minrl.sweeps.progress.matrix import render_status_matrix
 from minrl.sweeps.progress.table import format_state_counts, print_differing_settings
-from minrl.sweeps.running.preparation import Submission, check_sweep_data, find_machine_problems
+from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.running.submitting import print_plan_changes
+from minrl.sweeps.running.sweep_checks import check_sweep_data, find_machine_problems
 from minrl.sweeps.storage.bases import describe_base_models
 from minrl.sweeps.storage.trial_reuse import find_reusable_trials
 from minrl.trainer.config.accelerators import MachineSpec, parse_machine
@@ -60,7 +61,7 @@ def print_sweep_plan(submission: Submission, console: Console, machine: str | No
         *submission.find_archived(unfinished),
     }
     to_run = [trial for trial in unfinished if trial.identity.trial_id not in reusable_ids]
-    num_done = sum(row.standing in FINISHED_STATES and not submission.has_to_run(row) for row in rows)
+    num_done = sum(row.state in FINISHED_STATES and not submission.has_to_run(row) for row in rows)
     done = f"{num_done} done" + (f", {len(reusable_ids)} done in other sweeps" if reusable_ids else "")
     console.print(f"{len(to_run)} to run, {done}; nothing was written")
     submission.report_not_reused(to_run, console)

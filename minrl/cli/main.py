@@ -83,9 +83,8 @@ class LazyGroup(PlainHelpGroup):
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         name, placeholder, rest = super().resolve_command(ctx, args)
         if name in COMMANDS and name not in SKINNY_COMMANDS and not set(HELP_FLAGS) & set(rest):
-            from minrl.core.installation import (
-                require_full_install,  # here, as packages are imported when a command runs
-            )
+            # Imported here, as packages are imported when a command runs.
+            from minrl.core.installation import require_full_install
 
             require_full_install(f"minrl {name}", in_new_environment=name == "audit")
         return name, (_import_command(name) if name in COMMANDS else placeholder), rest

@@ -58,9 +58,8 @@ def report_command(
     write_html_report(session, path)
     typer.echo(str(path))
     if log:
-        from minrl.trainer.records.tracking.parent import (
-            log_sweep_artifacts,  # only here, because importing MLflow takes seconds
-        )
+        # Imported here, because importing MLflow takes seconds.
+        from minrl.trainer.records.tracking.parent import log_sweep_artifacts
 
         for sweep in session.live_sweep_names:
             log_sweep_artifacts(session.tracking_uri, sweep, [path], sweep_dir=runs_dir / sweep)

@@ -60,7 +60,7 @@ def find_kept_code(
                 break
             # A user who has just submitted the edit can still return to the code before it.
             rows = read_trial_rows(sweep_dir, list(entries.values()), glance=True)
-            if not keep_code or any(row.standing in FINISHED_STATES for row in rows):
+            if not keep_code or any(row.state in FINISHED_STATES for row in rows):
                 break
     return kept
 

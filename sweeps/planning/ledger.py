@@ -49,6 +49,7 @@ class TrialState(StrEnum):
 
 FINISHED_STATES = tuple(map(TrialState, keys.ENDED))
 FINISHED_OR_FAILED = (*FINISHED_STATES, TrialState.failed)
+_JSON_KEYS = {"state": "standing", "is_outdated": "other_code", "phase": "doing", "crash_count": "died"}
 
 
 @dataclass(frozen=True)
@@ -57,9 +58,9 @@ class TrialRow:
 
     metrics: the newest values, and those of the final evaluation.
     started_at, updated_at: seconds since the epoch.
-    other_code: whether the current trainer would compute other results (`result_versions`); None if not started.
-    doing: the current activity of a running trial within a step.
-    died: how often the trial's process has died and another one has resumed it.
+    is_outdated: whether the current trainer would compute other results (`result_versions`); None if not started.
+    phase: the current activity of a running trial within a step.
+    crash_count: how often the trial's process has died and another one has resumed it.
     ended_at: the last step of a trial that was done, if the sweep now has more steps.
     warnings: why the trial has no signal to learn from (`trainer.trial.display.no_signal`), and those about its custom
     code.
@@ -71,16 +72,16 @@ class TrialRow:
     axes: Mapping[str, Any]
     trial_id: str
     path: Path
-    standing: TrialState
+    state: TrialState
     step: int
     steps: int
     metrics: Mapping[str, float] = field(default_factory=dict)
     reason: str | None = None
     started_at: float | None = None
     updated_at: float | None = None
-    other_code: bool | None = None
-    doing: str | None = None
-    died: int = 0
+    is_outdated: bool | None = None
+    phase: str | None = None
+    crash_count: int = 0
     ended_at: int | None = None
     warnings: tuple[str, ...] = ()
     version_warnings: tuple[str, ...] = ()
@@ -105,7 +106,7 @@ class TrialRow:
     @property
     def score(self) -> float | None:
         """The held-out accuracy (`minrl.core.run_score`); None until the trial has finished."""
-        if self.standing not in FINISHED_STATES:
+        if self.state not in FINISHED_STATES:
             return None
         return held_out_accuracy(self.metrics) if self.has_final_evaluation else self.late_accuracy
 
@@ -121,7 +122,7 @@ class TrialRow:
 
     def to_dict(self) -> dict[str, Any]:
         """The fields for JSON. They describe the trial, so an upgrade of minrl adds no warning to them."""
-        values = asdict(self)
+        values = {_JSON_KEYS.get(name, name): value for name, value in asdict(self).items()}
         del values["version_warnings"]
         return {**values, "path": str(self.path), "seconds_left": self.seconds_left}
 
@@ -218,7 +219,7 @@ class CachedLedger:
         cached_mtime_ns, row = self._idle_rows.get(status_file, (-1, None))
         if row is None or cached_mtime_ns != mtime_ns:
             row = _read_trial_row(self._sweep_dir, entry, glance=True)
-            if row.standing in FINISHED_OR_FAILED or row.standing is TrialState.planned:
+            if row.state in FINISHED_OR_FAILED or row.state is TrialState.planned:
                 self._idle_rows[status_file] = mtime_ns, row
         return row
 
@@ -246,7 +247,7 @@ def _read_trial_row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> 
         fault = error
     environment = _read_environment(record)
     # If this is corrupted, the version of the code is unknown.
-    other_code = None if environment is None else _is_from_other_version(record, environment)
+    is_outdated = None if environment is None else _is_from_other_version(record, environment)
     state = TrialState.failed if fault else _determine_state(record, status, entry["steps"])
     if state is TrialState.done and entry.get("evaluate") not in (None, _read_evaluate_command_id(record)):
         state = TrialState.interrupted  # only its evaluation is left
@@ -260,7 +261,7 @@ def _read_trial_row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> 
         axes=entry["axes"],
         trial_id=entry["trial_id"],
         path=record.path,
-        standing=state,
+        state=state,
         step=status.step if status else 0,
         # A custom trainer reports its steps only while it runs.
         steps=entry["steps"] or (status.steps if status else 0),
@@ -271,9 +272,9 @@ def _read_trial_row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> 
         reason=str(fault) if fault else _find_state_reason(record, status, state),
         started_at=status.started_at if status else None,
         updated_at=status.updated_at if status else None,
-        other_code=other_code,
-        doing=read_current_phase(record.path) if state is TrialState.running else None,
-        died=(environment or {}).get(CRASH_COUNT_KEY, 0),
+        is_outdated=is_outdated,
+        phase=read_current_phase(record.path) if state is TrialState.running else None,
+        crash_count=(environment or {}).get(CRASH_COUNT_KEY, 0),
         ended_at=status.step if status and has_more_steps(status, entry["steps"]) else None,
         warnings=(*(environment or {}).get(CODE_WARNINGS, ()), *signal_warnings),
         version_warnings=tuple(version_warnings),

@@ -74,7 +74,7 @@ class PlanComparison:
                 continue
             if name not in names:
                 changes.append(TrialChange(row, PlanAction.retire, "no longer in the sweep; nothing is deleted"))
-            elif row.standing is not TrialState.planned:
+            elif row.state is not TrialState.planned:
                 length = f" with {pluralize(row.steps, 'step')}" if row.steps else ""
                 reason = f"the former version{length}; undo the edit to bring it back"
                 changes.append(TrialChange(row, PlanAction.retire, reason))
@@ -89,16 +89,16 @@ class PlanComparison:
         elif previous is None or previous.path != row.path:
             source = ", brought back"
         if not self._has_to_run(row):
-            if row.standing in FINISHED_STATES:
-                return TrialChange(row, PlanAction.keep, f"{row.standing}{source}")
+            if row.state in FINISHED_STATES:
+                return TrialChange(row, PlanAction.keep, f"{row.state}{source}")
             return TrialChange(row, PlanAction.leave, "not selected")
-        if row.standing is not TrialState.planned:
+        if row.state is not TrialState.planned:
             return _describe_started_trial(trial, row, source)
         if row.trial_id in self._reused:
             return TrialChange(row, PlanAction.keep, f"done in {self._reused[row.trial_id]}")
         if previous is None:
             return TrialChange(row, PlanAction.add, "new seed" if row.label in self._labels else "new", row.steps)
-        if previous.standing is TrialState.planned:
+        if previous.state is TrialState.planned:
             return TrialChange(row, PlanAction.resume, "not started yet", row.steps)
         return self._describe_replacement(trial, row, previous)
 
@@ -128,13 +128,13 @@ def _describe_setting_change(key: str, before: object, after: object) -> str:
 
 
 def _describe_started_trial(trial: PlannedTrial, row: TrialRow, source: str) -> TrialChange:
-    if row.standing in FINISHED_STATES:
+    if row.state in FINISHED_STATES:
         return TrialChange(row, PlanAction.train_again, "--rerun-changed", row.steps)
-    is_ahead = row.standing is TrialState.running or trial.config.program.resume is not None
+    is_ahead = row.state is TrialState.running or trial.config.program.resume is not None
     step = row.step if is_ahead else TrialRecord(row.path).checkpoint_step() or 0
     steps_left = max(0, row.steps - step)
     if row.ended_at is None:
-        return TrialChange(row, PlanAction.resume, f"{row.standing}{source}", steps_left)
+        return TrialChange(row, PlanAction.resume, f"{row.state}{source}", steps_left)
     kept = "evaluation and model" if trial.config.trainer.keep_earlier_models else "evaluation"
     reason = f"now {row.steps} steps; keeps the {kept} of step {row.ended_at}"
     if step:

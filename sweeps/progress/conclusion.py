@@ -53,8 +53,8 @@ def print_sweep_summary(
     print_trial_details(rows, console)
     if outcome is not None:
         print_sweep_finding(outcome, console)
-    has_failed = any(row.standing is TrialState.failed for row in rows)
-    num_left = sum(row.standing not in FINISHED_STATES for row in rows)
+    has_failed = any(row.state is TrialState.failed for row in rows)
+    num_left = sum(row.state not in FINISHED_STATES for row in rows)
     if stop.exit_code is not None:
         console.print(f"stopped with {num_left} of {len(rows)} trials left: run the same command again to resume")
     elif stop.over_budget and num_left:
@@ -89,16 +89,16 @@ def print_sweep_finding(outcome: SweepComparison, console: Console) -> None:
 
 def mark_failed_if_error(row: TrialRow, error: str | None) -> TrialRow:
     """Adds an error that Tune reported, because a process that died (out of memory, a crash) wrote no status."""
-    if error is None or row.standing in FINISHED_STATES or row.standing is TrialState.failed:
+    if error is None or row.state in FINISHED_STATES or row.state is TrialState.failed:
         return row
-    return replace(row, standing=TrialState.failed, reason=error)
+    return replace(row, state=TrialState.failed, reason=error)
 
 
 def get_final_mlflow_state(row: TrialRow) -> LifecycleState:
     """The final state for MLflow. Trials that have not started or not ended are interrupted."""
     return (
-        LifecycleState(row.standing.value)
-        if row.standing in (*FINISHED_STATES, TrialState.failed)
+        LifecycleState(row.state.value)
+        if row.state in (*FINISHED_STATES, TrialState.failed)
         else LifecycleState.interrupted
     )
 

@@ -54,7 +54,7 @@ def build_archive_trial_rows(runs: Runs) -> list[TrialRow]:
             axes={axis: trial[axis] for axis in runs.axes},
             trial_id=str(trial["trial_id"]),
             path=Path(redact_credentials(runs.source)),
-            standing=TrialState.planned if trial["standing"] == "missing" else TrialState(str(trial["standing"])),
+            state=TrialState.planned if trial["standing"] == "missing" else TrialState(str(trial["standing"])),
             step=int(trial["step"]),
             steps=int(trial["steps"]) or max_step,
             metrics=metrics.get(trial["trial_id"], {}),

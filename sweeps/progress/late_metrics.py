@@ -54,7 +54,7 @@ def measure_summary_endpoints(rows: Sequence[TrialRow]) -> tuple[dict[str, list[
 
 
 def _load_finished_runs(rows: Sequence[TrialRow]) -> Runs | None:
-    folders = [row.path for row in rows if row.standing in FINISHED_STATES]
+    folders = [row.path for row in rows if row.state in FINISHED_STATES]
     if not folders:
         return None
     from minrl.analysis.measures.endpoints import KEY_PATTERNS
@@ -67,7 +67,7 @@ def _group_by_label(
     rows: Sequence[TrialRow], runs: Runs | None, measured: Mapping[str, pd.Series[float]]
 ) -> LateMeansByLabel:
     """Groups values by run id under the labels of the finished `rows`, without missing values."""
-    labels = {row.trial_id: row.label for row in rows if row.standing in FINISHED_STATES}
+    labels = {row.trial_id: row.label for row in rows if row.state in FINISHED_STATES}
     by_label: LateMeansByLabel = {label: {} for label in labels.values()}
     trial_ids = {} if runs is None else dict(zip(runs.runs["run_id"], runs.runs["trial_id"], strict=True))
     for name, values in measured.items():

@@ -118,7 +118,7 @@ def compute_fraction_done(rows: Sequence[TrialRow]) -> float:
     steps = sum(row.steps for row in rows)
     if not steps:
         return 0.0
-    return sum(row.steps if row.standing in FINISHED_STATES else row.step for row in rows) / steps
+    return sum(row.steps if row.state in FINISHED_STATES else row.step for row in rows) / steps
 
 
 def mean_or_none(values: Iterable[float | None]) -> float | None:
@@ -135,7 +135,7 @@ def _select_visible_variants(
         return dict(by_label)
 
     def rank_by_activity(label: str) -> int:
-        states = {row.standing for row in by_label[label]}
+        states = {row.state for row in by_label[label]}
         if TrialState.running in states:
             return 0
         if states - set(FINISHED_STATES):
@@ -164,7 +164,7 @@ def _build_wide_table(
             Text(_format_state(by_seed[seed]), _get_state_colour(by_seed[seed])) if seed in by_seed else ""
             for seed in seeds
         ]
-        counted = [row for row in rows if row.standing in FINISHED_STATES] or rows
+        counted = [row for row in rows if row.state in FINISHED_STATES] or rows
         extra_cells = [
             format_metric(mean_or_none(row.metrics.get(OPTIONAL_COLUMNS[name]) for row in counted))
             for name in extra_columns
@@ -203,7 +203,7 @@ def _make_borderless_table(name_width: int | None = None) -> Table:
 
 def _build_legend(rows: Sequence[TrialRow]) -> list[str]:
     """Explains the marks that are shown."""
-    states = {row.standing for row in rows}
+    states = {row.state for row in rows}
     running = ["45 running, percent of its steps"] if TrialState.running in states else []
     return [*(f"{mark} {state}" for state, mark in STATE_MARKS.items() if state in states), *running]
 
@@ -216,7 +216,7 @@ def _wrap_between_items(items: Sequence[str], width: int) -> str:
 
 def _format_percent_done(rows: Sequence[TrialRow]) -> str:
     """The completed share of all seeds. 100% only if all have ended."""
-    ended = all(row.standing in FINISHED_STATES for row in rows)
+    ended = all(row.state in FINISHED_STATES for row in rows)
     return f"{compute_fraction_done(rows) if ended else min(compute_fraction_done(rows), 0.99):.0%}"
 
 
@@ -229,16 +229,16 @@ def _format_state_mark(row: TrialRow | None, width: int) -> tuple[str, str]:
     """The mark with its colour; empty if the variant does not have this seed."""
     if row is None:
         return " " * width, ""
-    mark = str(_compute_percent_done(row)) if row.standing is TrialState.running else STATE_MARKS[row.standing]
+    mark = str(_compute_percent_done(row)) if row.state is TrialState.running else STATE_MARKS[row.state]
     return mark.rjust(width), _get_state_colour(row)
 
 
 def _get_state_colour(row: TrialRow) -> str:
-    return STATE_COLOURS.get(row.standing, "dim")
+    return STATE_COLOURS.get(row.state, "dim")
 
 
 def _format_state(row: TrialRow) -> str:
-    return f"running {_compute_percent_done(row)}%" if row.standing is TrialState.running else str(row.standing)
+    return f"running {_compute_percent_done(row)}%" if row.state is TrialState.running else str(row.state)
 
 
 def _format_held_out_accuracy(rows: Sequence[TrialRow], score: VariantScore | None) -> str:

@@ -50,7 +50,7 @@ def build_mlflow_summary(rows: Sequence[TrialRow], plan: Mapping[str, Any], verd
         "\n".join(_truncate_lines(format_code_block("\n".join(verdict[1:])).split("\n"))),
         escape_markup(plan.get("of", "")),
         f"Trials: {format_state_counts(rows)}.",
-        "\n".join(_truncate_lines([_describe_failure(row) for row in rows if row.standing is TrialState.failed])),
+        "\n".join(_truncate_lines([_describe_failure(row) for row in rows if row.state is TrialState.failed])),
     ]
     if means:
         heading, *table = _format_means_table(late, describe_trials_not_done(rows))
@@ -65,7 +65,7 @@ def build_mlflow_summary(rows: Sequence[TrialRow], plan: Mapping[str, Any], verd
         scores | means,
         verdict=verdict[0] if verdict else "",
         notes=notes,
-        version=compute_checksum(repr([notes, [(row.path.name, row.standing, row.metrics) for row in rows]])),
+        version=compute_checksum(repr([notes, [(row.path.name, row.state, row.metrics) for row in rows]])),
     )
 
 

@@ -27,7 +27,7 @@ log = logging.getLogger(__name__)
 
 def format_notification(sweep: str, rows: Sequence[TrialRow]) -> str:
     """Sums up a sweep, as in ``my_ablation: 9 done, 1 failed. grpo, seed 1: out of memory``."""
-    failed = [f"{row.name}: {row.reason}" for row in rows if row.standing is TrialState.failed]
+    failed = [f"{row.name}: {row.reason}" for row in rows if row.state is TrialState.failed]
     more = [f"and {len(failed) - MAX_LISTED_FAILURES} more"] if len(failed) > MAX_LISTED_FAILURES else []
     return ". ".join([f"{sweep}: {format_state_counts(rows)}", *failed[:MAX_LISTED_FAILURES], *more])
 

@@ -22,8 +22,8 @@ class StallDetector:
 
     def report_new_stalls(self, rows: Sequence[TrialRow], now: float) -> list[str]:
         """One line for each phase that has just exceeded its limit. `now` is in seconds."""
-        running = [row for row in rows if row.standing is TrialState.running and row.doing]
-        phases = {(row.trial_id, row.updated_at, row.doing): row for row in running}
+        running = [row for row in rows if row.state is TrialState.running and row.phase]
+        phases = {(row.trial_id, row.updated_at, row.phase): row for row in running}
         self._phase_started_at = {phase: self._phase_started_at.get(phase, now) for phase in phases}
         lines = []
         for phase, row in phases.items():
@@ -31,7 +31,7 @@ class StallDetector:
             if waited_s > _compute_stall_timeout_s(row):
                 self._phase_started_at[phase] = math.inf
                 lines.append(
-                    f"{row.name} may hang: it has reported nothing for {format_duration(waited_s)} ({row.doing})"
+                    f"{row.name} may hang: it has reported nothing for {format_duration(waited_s)} ({row.phase})"
                 )
         return lines
 
@@ -39,5 +39,5 @@ class StallDetector:
 def _compute_stall_timeout_s(row: TrialRow) -> float:
     if not row.step or keys.PERF_WALL_TIME not in row.metrics:
         return FIRST_STEP_STALL_S
-    steps = EVALUATION_STALL_STEPS if "evaluating" in (row.doing or "") else STALL_STEPS
+    steps = EVALUATION_STALL_STEPS if "evaluating" in (row.phase or "") else STALL_STEPS
     return max(MIN_STALL_S, steps * row.metrics[keys.PERF_WALL_TIME] / row.step)

@@ -46,19 +46,19 @@ def build_trial_table(rows: Sequence[TrialRow]) -> TextTable:
         "last\nentropy",
         "last\nKL",
     ]
-    if any(row.standing is TrialState.running for row in rows):
+    if any(row.state is TrialState.running for row in rows):
         headings.append("\ntime left")
     lines: list[list[Cell]] = []
     for row in rows:
         cells: list[Cell] = [
             row.label,
             row.seed,
-            StyledText(_describe_state(row), STATE_COLOURS.get(row.standing, "dim")),
+            StyledText(_describe_state(row), STATE_COLOURS.get(row.state, "dim")),
             row.progress,
             format_percent(row.score),
             *format_summary_metrics(map(row.metrics.get, SUMMARY_METRICS)),
         ]
-        if row.standing is TrialState.running:
+        if row.state is TrialState.running:
             cells.append(format_duration(row.seconds_left))
         lines.append(cells)
     return TextTable(headings, lines, "lrlr")
@@ -67,7 +67,7 @@ def build_trial_table(rows: Sequence[TrialRow]) -> TextTable:
 def _describe_state(row: TrialRow) -> str:
     """The current activity if a step takes long. Otherwise nothing in the table would change for minutes."""
     silent_s = time.time() - (row.updated_at or 0.0)
-    return row.doing if row.doing and silent_s > LONG_STEP_S else str(row.standing)
+    return row.phase if row.phase and silent_s > LONG_STEP_S else str(row.state)
 
 
 @dataclass(frozen=True)
@@ -97,7 +97,7 @@ def build_sweep_summary_table(rows: Sequence[TrialRow], outcome: SweepComparison
     marks = {**describe_trials_not_done(rows), **(outcome.marks if outcome else {})}
     by_label: dict[str, list[TrialRow]] = {row.label: [] for row in rows}
     for row in rows:
-        if row.standing in FINISHED_STATES:
+        if row.state in FINISHED_STATES:
             by_label[row.label].append(row)
     trial_levels, is_final = measure_summary_endpoints(rows) if outcome is None else ({}, False)
     scores = measure_variant_scores(rows)
@@ -129,7 +129,7 @@ def describe_trials_not_done(rows: Sequence[TrialRow]) -> dict[str, str]:
     """``1 interrupted, 2 diverged``, for each variant that has trials which are not done."""
     by_label: dict[str, list[TrialRow]] = {}
     for row in rows:
-        if row.standing is not TrialState.done:
+        if row.state is not TrialState.done:
             by_label.setdefault(row.label, []).append(row)
     return {label: format_state_counts(variant_rows) for label, variant_rows in by_label.items()}
 
@@ -187,7 +187,7 @@ def format_settings_by_variant(by_variant: Mapping[str, Mapping[str, str]]) -> d
 
 def format_state_counts(rows: Sequence[TrialRow]) -> str:
     """``3 done, 2 running, 7 planned``, in the order of `TrialState`."""
-    counts = {state: sum(row.standing is state for row in rows) for state in TrialState}
+    counts = {state: sum(row.state is state for row in rows) for state in TrialState}
     return ", ".join(f"{count} {state}" for state, count in counts.items() if count) or "no trials"
 
 
@@ -209,16 +209,14 @@ def format_trial_details(rows: Sequence[TrialRow]) -> list[Text]:
         rows, TrialState.interrupted, _describe_step_and_reason
     )
     early = (TrialState.diverged, TrialState.stopped)
-    lines += [
-        Text(f"{row.standing}: {row.name}: {_describe_step_and_reason(row)}") for row in rows if row.standing in early
-    ]
-    lines += _describe_restarts([row for row in rows if row.died and row.standing is not TrialState.failed])
-    num_outdated = sum(bool(row.other_code) for row in rows)
+    lines += [Text(f"{row.state}: {row.name}: {_describe_step_and_reason(row)}") for row in rows if row.state in early]
+    lines += _describe_restarts([row for row in rows if row.crash_count and row.state is not TrialState.failed])
+    num_outdated = sum(bool(row.is_outdated) for row in rows)
     if num_outdated:
         lines.append(Text(f"{num_outdated} computed by an earlier version of the trainer, whose numbers may differ"))
     by_error: dict[str, list[TrialRow]] = {}
     for row in rows:
-        if row.standing is TrialState.failed:
+        if row.state is TrialState.failed:
             by_error.setdefault(describe_failure(row), []).append(row)
     for first, *others in by_error.values():
         names = f"{len(others) + 1} trials ({format_trial_names([first, *others])})" if others else first.name
@@ -236,7 +234,7 @@ def _describe_trials_in_state(
     rows: Sequence[TrialRow], state: TrialState, describe_row: Callable[[TrialRow], str]
 ) -> list[Text]:
     """Lines for the first trials with this state, and the number of the others."""
-    matching = [row for row in rows if row.standing is state]
+    matching = [row for row in rows if row.state is state]
     lines = [Text(f"{state}: {row.name}: {describe_row(row)}") for row in matching[:MAX_LISTED_TRIALS]]
     return lines + (
         [Text(f"{state}: {len(matching) - MAX_LISTED_TRIALS} more")] if len(matching) > MAX_LISTED_TRIALS else []
@@ -245,20 +243,20 @@ def _describe_trials_in_state(
 
 def _describe_progress(row: TrialRow) -> str:
     """``step 12/50, 1 min left``, or the trial's current activity before its first step and in long steps."""
-    if not row.step or _describe_state(row) == row.doing:
-        return row.doing or "starting"
+    if not row.step or _describe_state(row) == row.phase:
+        return row.phase or "starting"
     left = format_duration(row.seconds_left)
     return f"step {row.progress}" + (f", {left} left" if left else "")
 
 
 def _describe_restarts(rows: Sequence[TrialRow]) -> list[Text]:
     """A single line for all, because a machine that fails can affect many trials."""
-    names = [row.name + (f", {row.died} times" if row.died > 1 else "") for row in rows]
+    names = [row.name + (f", {row.crash_count} times" if row.crash_count > 1 else "") for row in rows]
     return [Text(f"resumed after a process had died: {join_truncated(names, MAX_LISTED_TRIALS, '; ')}")] if rows else []
 
 
 def _describe_step_and_reason(row: TrialRow) -> str:
-    if row.ended_at is not None and row.standing is TrialState.interrupted:
+    if row.ended_at is not None and row.state is TrialState.interrupted:
         return f"step {row.progress}, was done there, and waits for its further steps"
     return f"step {row.progress}" + (f", {row.reason}" if row.reason else "")
 

@@ -30,7 +30,7 @@ class VariantScore(NamedTuple):
 
 def measure_variant_scores(rows: Sequence[TrialRow]) -> dict[str, VariantScore]:
     """The score of each grid cell that has finished trials with a held-out evaluation, by label."""
-    finished = [row for row in rows if row.standing in FINISHED_STATES and row.metrics]
+    finished = [row for row in rows if row.state in FINISHED_STATES and row.metrics]
     by_variant: dict[str, list[TrialRow]] = {}
     by_label: dict[str, list[TrialRow]] = {}
     for row in finished:

@@ -129,12 +129,12 @@ class SweepProgress:
     def _estimate_seconds_left(self, rows: Sequence[TrialRow]) -> float | None:
         """Uses the expected time until a trial has ended, because first steps do not include loading and evaluation."""
         if self._expected is not None and not any(
-            row.standing in FINISHED_OR_FAILED for row in self._select_started(rows)
+            row.state in FINISHED_OR_FAILED for row in self._select_started(rows)
         ):
             done = compute_fraction_done(rows)
             self._done_before = done if self._done_before is None else self._done_before
             return self._expected * (1 - done) / max(1 - self._done_before, 1e-9)
-        running = sum(row.standing is TrialState.running for row in rows)
+        running = sum(row.state is TrialState.running for row in rows)
         return estimate_seconds_left(rows, self._concurrency or max(running, 1), self._since)
 
     def _select_started(self, rows: Sequence[TrialRow]) -> list[TrialRow]:
@@ -216,7 +216,7 @@ class PlainView:
         self._printed_ids: set[str] = set()
 
     def __enter__(self) -> Self:
-        self._printed_ids = {row.trial_id for row in self._progress.rows() if row.standing in FINISHED_OR_FAILED}
+        self._printed_ids = {row.trial_id for row in self._progress.rows() if row.state in FINISHED_OR_FAILED}
         if self._activity:
             self.print_line(_strip_progress(self._activity))
         return self
@@ -245,14 +245,14 @@ class PlainView:
     def _print_ended_trials(self, rows: Sequence[TrialRow]) -> None:
         """Prints trials that have ended. One that failed earlier is printed again after this submission has run it."""
         for row in rows:
-            if row.standing not in FINISHED_OR_FAILED:
+            if row.state not in FINISHED_OR_FAILED:
                 self._printed_ids.discard(row.trial_id)
             elif row.trial_id not in self._printed_ids:
                 self._printed_ids.add(row.trial_id)
                 self.print_line(_describe_ended_trial(self._shorten_known_error(row)))
 
     def _shorten_known_error(self, row: TrialRow) -> TrialRow:
-        if row.standing is not TrialState.failed:
+        if row.state is not TrialState.failed:
             return row
         first = self._first_with_error.setdefault(describe_failure(row), row.name)
         return row if first == row.name else replace(row, reason=f"with the same error as {first}")
@@ -314,8 +314,8 @@ def _print_new_warnings(console: Console, progress: SweepProgress) -> None:
 
 def _describe_running_phases(rows: Sequence[TrialRow]) -> str:
     """What the first running trials are doing, such as loading the model."""
-    running = [row for row in rows if row.standing is TrialState.running and row.doing]
-    return "; ".join(f"{row.name}: {row.doing}" for row in running[:2])
+    running = [row for row in rows if row.state is TrialState.running and row.phase]
+    return "; ".join(f"{row.name}: {row.phase}" for row in running[:2])
 
 
 def _strip_progress(activity: str) -> str:
@@ -336,4 +336,4 @@ def _describe_ended_trial(row: TrialRow) -> str:
         *(f"{name} {value}" for name, value in optional_metrics.items() if value),
     ]
     summary = ", ".join(numbers) if train_accuracy or held_out else "no steps"
-    return f"{row.name}: {row.standing} at step {row.progress}, {row.reason or summary}"
+    return f"{row.name}: {row.state} at step {row.progress}, {row.reason or summary}"

@@ -25,10 +25,7 @@ from minrl.sweeps.ray_tune.scheduling import JobSchedule
 from minrl.sweeps.running.central_mirror import mirror_trials_to_mlflow
 from minrl.sweeps.running.ending import finish_sweep
 from minrl.sweeps.running.mlflow_run import finish_mlflow_sweep_run, send_ended_trials
-from minrl.sweeps.running.preparation import (
-    Submission,
-    ensure_mlflow_parent_run,
-)
+from minrl.sweeps.running.preparation import Submission, ensure_mlflow_parent_run
 from minrl.sweeps.running.queue import JobQueue
 from minrl.sweeps.storage.bases import BaseModelTraining
 from minrl.sweeps.storage.shared_folder import SharedFolder
@@ -71,7 +68,7 @@ def drive_sweep(
 
 
 def _is_finished_and_unsent(row: TrialRow) -> bool:
-    return row.standing in FINISHED_STATES and not (row.path / MIRROR_FILE).exists()
+    return row.state in FINISHED_STATES and not (row.path / MIRROR_FILE).exists()
 
 
 def _run_with_progress(
@@ -109,7 +106,7 @@ def _run_with_progress(
 
 def _list_unfinished_trials(queue: JobQueue) -> list[PlannedTrial]:
     rows = queue.read_rows(list(queue.jobs))
-    return [queue.trials[row.path.name] for row in rows if row.standing not in FINISHED_STATES]
+    return [queue.trials[row.path.name] for row in rows if row.state not in FINISHED_STATES]
 
 
 def print_expected_time(submission: Submission, to_run: Sequence[PlannedTrial], console: Console) -> float | None:

@@ -77,7 +77,7 @@ class JobSchedule:
             else:
                 del self._waiting[name]
                 self.errors.pop(name, None)
-                self._bases.add(queue.trials[name], started.beside, started.devices)
+                self._bases.add(queue.trials[name], started.code_folder, started.devices)
                 queue.report_waiting(lacks_gpus=False)
                 return started
         queue.report_waiting(lacks_gpus=bool(unavailable))
@@ -105,7 +105,7 @@ class JobSchedule:
         return job.submission != self.queue.record.name
 
     def _is_finished(self, name: str) -> bool:
-        return self.queue.read_rows([name])[0].standing in FINISHED_STATES
+        return self.queue.read_rows([name])[0].state in FINISHED_STATES
 
     def _on_submission(self) -> None:
         self.queue.send_plan_to_mlflow()
@@ -120,4 +120,4 @@ class JobSchedule:
             self._storage_sync.with_base_models(collect_base_model_configs(queue.trials[name] for name in names))
         for name in names:
             if not queue.jobs[name].gpus:  # the others get the GPU of their first trial
-                self._bases.add(queue.trials[name], queue.jobs[name].beside)
+                self._bases.add(queue.trials[name], queue.jobs[name].code_folder)

@@ -6,7 +6,6 @@ import itertools
 import os
 import signal
 import time
-from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, replace
@@ -18,7 +17,6 @@ from minrl.core.commands import format_cli_command
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.signals import block_scheduler_signals
 from minrl.core.values import pluralize
-from minrl.sweeps.planning.estimate.needs import print_setting_warnings
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialState, read_ledger
 from minrl.sweeps.planning.submissions import SubmissionRecord, read_submissions
 from minrl.sweeps.planning.trials import (
@@ -28,16 +26,10 @@ from minrl.sweeps.planning.trials import (
 )
 from minrl.sweeps.ray_tune.clusters.checks import check_cluster
 from minrl.sweeps.ray_tune.driver import drive_sweep, print_expected_time
-from minrl.sweeps.running.preparation import (
-    Submission,
-    check_machine,
-    check_sweep_data,
-    handle_outdated_trials,
-)
+from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.running.repair.leftovers import (
     DRIVER_MARK,
     SweepRunningError,
-    describe_resumed_trials,
     is_sweep_running,
     list_runner_folders,
     lock_sweep,
@@ -50,11 +42,12 @@ from minrl.sweeps.running.submitting import (
     print_plan_changes,
     publish_submission,
 )
+from minrl.sweeps.running.sweep_checks import check_machine, check_sweep_data
+from minrl.sweeps.running.trial_folders import prepare_trial_folders
 from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import ObjectStorageFolder, SharedFolder
 from minrl.sweeps.storage.stopping import STOP_FILE, StopRequest, is_runner_ending
 from minrl.sweeps.storage.sync import StorageSync
-from minrl.sweeps.storage.trial_reuse import copy_from_origin, copy_reusable_trials
 from minrl.trainer.records.tracking.store import prepare_mlflow_store
 
 RUNNER_POLL_S = 0.5
@@ -73,6 +66,9 @@ class _CheckedPlan:
 def submit_sweep(submission: Submission, console: Console) -> int:
     """Runs the unfinished trials of the sweep. Returns 0, 1 if a trial failed, or 130 or 143 if stopped.
 
+    It plans and checks the trials, starts Ray, and records the submission. Then this process becomes the *driver*,
+    which runs them. If the sweep has a driver or workers already, these run them instead.
+
     Raises `ConfigError` before anything is written if something is wrong with the sweep or the store.
     """
     # Ray reads this when it is imported. Otherwise it prints a page for each process that dies.
@@ -80,33 +76,24 @@ def submit_sweep(submission: Submission, console: Console) -> int:
     sweep_dir, storage = submission.sweep_dir, submission.storage
     previous = read_plan(sweep_dir)
     trials = _plan_and_check(submission, console)
-    shared = SharedFolder(sweep_dir) if storage is None else ObjectStorageFolder(sweep_dir, storage)
-    storage_sync = None if storage is None else StorageSync(storage, sweep_dir)
-    if storage_sync is not None:
+    shared, storage_sync = SharedFolder(sweep_dir), None
+    if storage is not None:
+        shared, storage_sync = ObjectStorageFolder(sweep_dir, storage), StorageSync(storage, sweep_dir)
         _download_sweep(shared, storage_sync, console)
         previous = read_plan(sweep_dir)
         trials = submission.plan_trials()  # includes seeds that were added elsewhere
     plan = _print_plan(submission, trials, previous, console)
+
     stop = StopRequest(sweep_dir, submission.spec.budget_s, submission.spec.grace_s)
     stop.install()
     try:
-        with ExitStack() as stack:
-            # The display's thread must not receive SIGTERM either: Ray's handler would end this process.
-            with block_scheduler_signals(), console.status("starting Ray"):
-                stack.enter_context(_start_ray_early(submission, trials, stop))
-            if submission.uri is not None and not is_sweep_running(shared):
-                with console.status("opening MLflow's store"):  # a new store takes seconds to create
-                    prepare_mlflow_store(submission.uri)
-            with _take_turn(shared, stop, stack, console) as is_driver:
-                if read_plan(sweep_dir) != plan.previous:
-                    console.print("another submission came first, so this one now changes the following")
-                    plan = _print_plan(submission, submission.plan_trials(), read_plan(sweep_dir), console)
+        with _start_ray_and_mlflow(submission, trials, shared, stop, console), ExitStack() as driver_lock:
+            with _take_turn(shared, stop, driver_lock, console) as is_driver:
+                plan = _replan_if_overtaken(submission, plan, console)
                 record = _record_submission(submission, plan, shared, is_driver, console)
             if is_driver:
                 return drive_sweep(submission, record, plan.trials, shared, storage_sync, stop, console)
-        rows = zip(plan.trials, submission.read_rows(plan.trials), strict=True)
-        print_expected_time(submission, [trial for trial, row in rows if submission.has_to_run(row)], console)
-        return _leave_to_runners(submission, record, shared, console)
+        return _leave_to_runners(submission, record, plan.trials, shared, console)
     except KeyboardInterrupt:
         if stop.exit_code is None:
             raise
@@ -144,7 +131,7 @@ def _print_plan(
 ) -> _CheckedPlan:
     rows = submission.read_rows(trials)
     num_to_run = sum(map(submission.has_to_run, rows))
-    num_done = sum(row.standing in FINISHED_STATES and not submission.has_to_run(row) for row in rows)
+    num_done = sum(row.state in FINISHED_STATES and not submission.has_to_run(row) for row in rows)
     counts = f"{pluralize(len(trials), 'trial')}, {num_done} done before, {num_to_run} to run"
     console.print(f"{submission.spec.name}: {counts}")
     changes = print_plan_changes(submission, trials, console)
@@ -153,6 +140,27 @@ def _print_plan(
         description = describe_setup(trials)
     console.print(description, soft_wrap=True)
     return _CheckedPlan(trials, previous, description, changes)
+
+
+def _replan_if_overtaken(submission: Submission, plan: _CheckedPlan, console: Console) -> _CheckedPlan:
+    if read_plan(submission.sweep_dir) == plan.previous:
+        return plan
+    console.print("another submission came first, so this one now changes the following")
+    return _print_plan(submission, submission.plan_trials(), read_plan(submission.sweep_dir), console)
+
+
+@contextmanager
+def _start_ray_and_mlflow(
+    submission: Submission, trials: Sequence[PlannedTrial], shared: SharedFolder, stop: StopRequest, console: Console
+) -> Iterator[None]:
+    with ExitStack() as stack:
+        # The display's thread must not receive SIGTERM either: Ray's handler would end this process.
+        with block_scheduler_signals(), console.status("starting Ray"):
+            stack.enter_context(_start_ray_early(submission, trials, stop))
+        if submission.uri is not None and not is_sweep_running(shared):
+            with console.status("opening MLflow's store"):  # a new store takes seconds to create
+                prepare_mlflow_store(submission.uri)
+        yield
 
 
 def _start_ray_early(
@@ -164,9 +172,8 @@ def _start_ray_early(
     is_elsewhere = submission.address or submission.storage or is_sweep_running(SharedFolder(submission.sweep_dir))
     if not has_work or is_elsewhere or submission.on_start is not None:  # Ray would keep the caller's output open
         return nullcontext()
-    from minrl.sweeps.ray_tune.connection import (
-        connect_to_ray,  # only here, because a finished sweep should not wait for Ray
-    )
+    # Imported here, because a finished sweep should not wait for Ray.
+    from minrl.sweeps.ray_tune.connection import connect_to_ray
 
     return connect_to_ray(None, stop)
 
@@ -211,7 +218,7 @@ def _record_submission(
     if not is_driver:
         record = _keep_queued_trials(record, submission)
     if is_driver or submission.storage is None:
-        _prepare_trial_folders(submission, trials, console)
+        prepare_trial_folders(submission, trials, console)
     publish_submission(shared, record, trials)
     return record
 
@@ -231,36 +238,14 @@ def _keep_queued_trials(record: SubmissionRecord, submission: Submission) -> Sub
     return replace(record, trials=trials)
 
 
-def _prepare_trial_folders(submission: Submission, trials: Sequence[PlannedTrial], console: Console) -> None:
-    """Copies the trials that are finished under another name or elsewhere, and sets outdated ones aside."""
-    for trial, row in zip(trials, submission.read_rows(trials), strict=True):
-        if row.standing is not TrialState.running:
-            copy_from_origin(trial, SharedFolder(submission.sweep_dir))
-    pairs = zip(trials, submission.read_rows(trials), strict=True)
-    due = [
-        (trial, row) for trial, row in pairs if submission.has_to_run(row) and row.standing is not TrialState.running
-    ]
-    to_run, rows = [trial for trial, _ in due], [row for _, row in due]
-    if submission.address is None:
-        with warn_on_error("the search for warnings"):
-            print_setting_warnings(to_run, console)
-    with warn_on_error("the list of resumed trials"):
-        for line in describe_resumed_trials([row for row in rows if not (row.other_code and submission.rerun_changed)]):
-            console.print(line, soft_wrap=True)
-    handle_outdated_trials(rows, submission, console)
-    reused = copy_reusable_trials(to_run, submission.sweep_dir)
-    if archived := submission.find_archived(trials):
-        from minrl.sweeps.storage.archives import (
-            restore_archived_trials,  # only here, because pandas takes a second to import
-        )
-
-        reused |= restore_archived_trials(archived, to_run, submission.sweep_dir)
-    submission.report_not_reused([trial for trial in to_run if trial.identity.trial_id not in reused], console)
-    for source, number in Counter(reused.values()).items():
-        console.print(f"{number} of them are done in {source}, and are taken over from there", soft_wrap=True)
-
-
-def _leave_to_runners(submission: Submission, record: SubmissionRecord, shared: SharedFolder, console: Console) -> int:
+def _leave_to_runners(
+    submission: Submission,
+    record: SubmissionRecord,
+    trials: Sequence[PlannedTrial],
+    shared: SharedFolder,
+    console: Console,
+) -> int:
+    print_expected_time(submission, submission.list_trials_to_run(trials), console)
     name = submission.spec.name
     logs = format_cli_command(f"logs {name}", submission.runs_dir)
     console.print(f"{name} is running, and follows submission {record.number}: `{logs}` shows it", soft_wrap=True)
@@ -269,7 +254,7 @@ def _leave_to_runners(submission: Submission, record: SubmissionRecord, shared: 
     while is_sweep_running(shared):
         time.sleep(RUNNER_POLL_S)
     shared.refresh()
-    states = {row.standing for row in read_ledger(shared.path) if submission.has_to_run(row)}
+    states = {row.state for row in read_ledger(shared.path) if submission.has_to_run(row)}
     if states - {TrialState.failed}:
         return 128 + signal.SIGTERM
     return int(bool(states))

@@ -27,7 +27,7 @@ def finish_sweep(queue: JobQueue, rows: Sequence[TrialRow], console: Console) ->
     selected = [row for row in rows if row.path.name in queue.jobs]
     with warn_on_error("--notify"):
         send_notification(submission.notify, submission.spec.name, format_notification(submission.spec.name, rows))
-    is_finished = all(row.standing in FINISHED_STATES for row in rows)
+    is_finished = all(row.state in FINISHED_STATES for row in rows)
     comparison = None
     with warn_on_error("the comparison of the variants"):
         comparison = (
@@ -46,9 +46,9 @@ def finish_sweep(queue: JobQueue, rows: Sequence[TrialRow], console: Console) ->
             sweep_argument,
             comparison,
             test,
-            is_selection_done=all(row.standing in FINISHED_STATES for row in selected),
+            is_selection_done=all(row.state in FINISHED_STATES for row in selected),
         )
-    return stop.exit_code or int(any(row.standing is TrialState.failed for row in selected))
+    return stop.exit_code or int(any(row.state is TrialState.failed for row in selected))
 
 
 def compare_sweep_variants(sweep: str, runs_dir: Path, uri: str | None) -> SweepComparison | None:

@@ -48,7 +48,7 @@ class TrialJob:
     The trial stops before its next step once `stop_file` asks for that. With `storage`, the paths are those of the
     driver, and nodes work on their own disks (`sweeps.storage.trial`).
 
-    beside: the folder of the sweep file, if custom modules are in it. cwd: where the sweep was submitted.
+    code_folder: the folder of the sweep file, if custom modules are in it. cwd: where the sweep was submitted.
     inputs: the hashes of its data at that time. code: the copy of its code.
     gpus: what each rank reserves; default: `resources.gpus`. devices: the GPUs, unless Ray assigns them.
     submission: the name of the submission.
@@ -61,7 +61,7 @@ class TrialJob:
     bases_dir: Path
     tracking: MlflowTarget | None
     stop_file: Path
-    beside: Path | None = None
+    code_folder: Path | None = None
     inputs: Mapping[str, str] = field(default_factory=dict)
     storage: ObjectStorage | None = None
     gpus: float | None = None
@@ -152,8 +152,8 @@ class TrialRunner:
 
             self._statuses = run_custom_trainer(job.config, job.identity, path, path / LOG_FILE, job.tracking)
             return
-        if job.beside is not None:
-            set_code_search_folder(job.beside)
+        if job.code_folder is not None:
+            set_code_search_folder(job.code_folder)
         run_trial = import_trainer()  # load it now, while the base model may still be training
         rank_launcher = launcher and launcher(job.config.resources, path / LOG_FILE)
         arguments = (job.config, job.identity, path, self._storage.bases_dir, job.tracking, rank_launcher)
@@ -177,16 +177,7 @@ class TrialRunner:
             if not self._has_gpus:
                 raise MachineError("the reservation of its GPU is gone: run the sweep again")
             if not self._has_started:
-                if has_custom_code(self._job.config):
-                    from minrl.trainer.custom_code.isolation import (
-                        reset_custom_modules,  # only here, because it brings torch
-                    )
-
-                    reset_custom_modules(self._job.config)  # before the next line imports a custom task
-                check_inputs_unchanged(self._job.config, self._job.inputs)
-                if self._job.source is not None:
-                    write_trial_source(self._storage.path, self._job.source, self._job.code)
-                self._has_started = True
+                self._start()
             next(self._statuses)
         except StopIteration:
             self.close()
@@ -208,6 +199,18 @@ class TrialRunner:
         # Problems with storage are not the trial's fault, so this may raise, and the trial restarts elsewhere.
         self._storage.save_progress()
         return {}  # the driver reads the trial's own status; Tune would store every metric
+
+    def _start(self) -> None:
+        """Checks that the data are still those of the submission, and records the trial's source."""
+        if has_custom_code(self._job.config):
+            # Imported here, because it brings torch.
+            from minrl.trainer.custom_code.isolation import reset_custom_modules
+
+            reset_custom_modules(self._job.config)  # before the next line imports a custom task
+        check_inputs_unchanged(self._job.config, self._job.inputs)
+        if self._job.source is not None:
+            write_trial_source(self._storage.path, self._job.source, self._job.code)
+        self._has_started = True
 
     def close(self) -> None:
         """Lets the trial write its checkpoint and status if it has not ended yet."""

@@ -53,7 +53,7 @@ def finish_mlflow_sweep_run(
     if tracking is None or tracking.parent_run_id is None:
         return
     sweep_dir = rows[0].path.parent
-    has_results = not is_interrupted and any(row.standing in FINISHED_STATES for row in rows)
+    has_results = not is_interrupted and any(row.state in FINISHED_STATES for row in rows)
     summary = None
     with warn_on_error("the summary for MLflow"):
         summary = build_mlflow_summary(rows, plan, describe_verdict(sweep_dir) if has_results else [])

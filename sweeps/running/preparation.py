@@ -1,9 +1,8 @@
-"""Prepares a sweep before its trials run: checks the machine, builds the plan, and handles trials of other code."""
+"""A submission, and what follows from it: its trials, its plan, and the job of each trial."""
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -13,19 +12,14 @@ from rich.console import Console
 
 from minrl.core.code_copy import differs_from_file
 from minrl.core.durations import format_duration
-from minrl.core.errors import ConfigError, MissingError
-from minrl.core.host import available_cores
-from minrl.core.machine_check import MachineFinding, raise_if_fatal
+from minrl.core.errors import ConfigError
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
 from minrl.sweeps.file.changes import ALL_TRIALS, TrialSelection, select_variants
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.code import attach_code, run_from_copy, use_kept_code
+from minrl.sweeps.planning.code import attach_code, run_from_copy
 from minrl.sweeps.planning.earlier_trials import adopt_earlier_trials
-from minrl.sweeps.planning.equal_tokens import describe_sparse_evaluations
-from minrl.sweeps.planning.estimate.duration import compute_local_concurrency
-from minrl.sweeps.planning.estimate.needs import estimate_local_seconds, print_warning
-from minrl.sweeps.planning.evaluation_mismatches import describe_evaluation_mismatches
+from minrl.sweeps.planning.estimate.needs import estimate_local_seconds
 from minrl.sweeps.planning.kept_code import find_kept_code
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, read_trial_rows
 from minrl.sweeps.planning.recorded_settings import (
@@ -46,22 +40,12 @@ from minrl.sweeps.planning.trials import (
 )
 from minrl.sweeps.running.job import TrialJob
 from minrl.sweeps.running.mlflow_run import PageWriter, open_sweep_run
-from minrl.sweeps.running.repair.leftovers import SUPERSEDED_DIR, has_checkpoint, supersede_trials
 from minrl.sweeps.storage.bases import find_missing_base_models
 from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.storage.other_cleaning import describe_cleaning_mismatches, has_cleaning_override
-from minrl.sweeps.storage.presence import list_live_workers
-from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.sweeps.storage.trial_reuse import find_reusable_trials
-from minrl.trainer.custom_code.task_loading import data_path_parameters
-from minrl.trainer.custom_code.undeclared_files import describe_undeclared_files
-from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.input_hashes import clear_code_caches
 from minrl.trainer.records.result_versions import current_results_version
-from minrl.trainer.records.resuming import why_results_outdated
 from minrl.trainer.records.tracking.store import MlflowTarget
-from minrl.trainer.trial.machine_needs import Workload, find_disk_and_memory_problems, find_setup_problems
-from minrl.trainer.trial.preflight import data_cache_key, summarize_data
 
 if TYPE_CHECKING:
     from minrl.sweeps.storage.archives import ArchivedTrial
@@ -180,9 +164,8 @@ class Submission:
         """Which of the trials are finished in the archives of `reuse`, by trial id."""
         if not self.reuse:
             return {}
-        from minrl.sweeps.storage.archives import (
-            find_archived_trials,  # only here, because pandas takes a second to import
-        )
+        # Imported here, because pandas takes a second to import.
+        from minrl.sweeps.storage.archives import find_archived_trials
 
         return find_archived_trials(self.reuse, trials)
 
@@ -208,151 +191,12 @@ class Submission:
         condition = ", once its base models are trained" if missing else ""
         return f"it takes about {format_duration(seconds)} here{condition}"
 
+    def list_trials_to_run(self, trials: Sequence[PlannedTrial]) -> list[PlannedTrial]:
+        return [trial for trial, row in zip(trials, self.read_rows(trials), strict=True) if self.has_to_run(row)]
+
     def has_to_run(self, row: TrialRow) -> bool:
-        is_due = row.standing not in FINISHED_STATES or (self.rerun_changed and bool(row.other_code))
+        is_due = row.state not in FINISHED_STATES or (self.rerun_changed and bool(row.is_outdated))
         return is_due and self.selection.includes(row.variant, row.seed)
-
-
-def check_machine(
-    submission: Submission,
-    trials: Sequence[PlannedTrial],
-    console: Console | None = None,
-    missing: Sequence[str] = (),
-    is_worker: bool = False,
-) -> None:
-    """Raises `ConfigError` with all problems of this machine, and all that is `missing`. Otherwise prints warnings.
-
-    If workers run the sweep, another submission may come from a machine that cannot train it.
-    """
-    for trial in trials:
-        if submission.storage is not None and trial.config.trainer.trunks is not None:
-            raise ConfigError(
-                f"{submission.spec.source}: {trial.identity.variant} needs the training of another variant, which "
-                "machines cannot share through --storage: use a runs folder that all of them can read"
-            )
-    trains_here = is_worker or not list_live_workers(SharedFolder(submission.sweep_dir))
-    findings = list(find_machine_problems(submission, trials)) if trains_here else []
-    findings += [MachineFinding("missing", f"{submission.spec.source}: {text}") for text in missing]
-    warnings = raise_if_fatal(findings)
-    if console is not None:
-        for text in warnings:
-            print_warning(text, console)
-
-
-def find_machine_problems(submission: Submission, trials: Sequence[PlannedTrial]) -> Iterator[MachineFinding]:
-    """What this machine lacks for the trials that have to run. A cluster's nodes are checked separately."""
-    rows = submission.read_rows(trials)
-    remaining = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
-    if not remaining:
-        return
-    on_cluster = submission.address is not None
-    if not on_cluster:
-        yield from find_setup_problems([trial.config for trial in remaining])
-        yield from _find_too_few_cores(submission, remaining)
-    if not (on_cluster and submission.storage):
-        reused = {
-            *find_reusable_trials(remaining, submission.runs_dir, but=submission.spec.name),
-            *submission.find_archived(remaining),
-        }
-        if to_train := [trial for trial in remaining if trial.identity.trial_id not in reused]:
-            yield from find_disk_and_memory_problems(plan_workload(submission, to_train), on_cluster)
-
-
-def count_concurrent_trials(submission: Submission, trials: Sequence[PlannedTrial]) -> int:
-    """How many of these trials will run at the same time. If that is unknown, the user's limit, or else one."""
-    concurrency = submission.concurrency or submission.spec.concurrency
-    if not submission.address:
-        with warn_on_error("the estimate of concurrent trials"):
-            concurrency = compute_local_concurrency(trials[0].config, concurrency)
-    return min(len(trials), concurrency or 1)
-
-
-def plan_workload(submission: Submission, trials: Sequence[PlannedTrial]) -> Workload:
-    """What this machine has to hold. Only a new sweep that will run here to its end must fit on the disk."""
-    concurrency = count_concurrent_trials(submission, trials)
-    if submission.storage is not None:  # other machines may train the rest
-        trials = trials[:concurrency]
-    is_whole_sweep = not (submission.address or submission.storage or submission.spec.budget_s)
-    return Workload(
-        configs=[trial.config for trial in trials],
-        runs_dir=submission.runs_dir,
-        together=concurrency,
-        folders=[submission.sweep_dir / trial.directory for trial in trials],
-        must_fit=is_whole_sweep and not submission.sweep_dir.exists(),
-    )
-
-
-def _find_too_few_cores(submission: Submission, trials: Sequence[PlannedTrial]) -> Iterator[MachineFinding]:
-    cores = available_cores()
-    largest = max(trials, key=lambda trial: trial.config.resources.cpus * trial.config.engine.ranks)
-    cpus, ranks = largest.config.resources.cpus, largest.config.engine.ranks
-    if cpus * ranks > cores:
-        suffix = f" for each of {ranks} ranks" if ranks > 1 else ""
-        share = cores / max(trial.config.engine.ranks for trial in trials)
-        yield MachineFinding(
-            "cores",
-            f"{submission.spec.source}: {largest.identity.run_name} reserves resources.cpus={cpus:g}{suffix}, but this "
-            f"machine has {cores}: set resources: {{cpus: {math.floor(share) or math.floor(100 * share) / 100:g}}}",
-        )
-
-
-def check_sweep_data(submission: Submission, trials: Sequence[PlannedTrial], console: Console) -> None:
-    """Checks the data of each kind of trial (`trainer.data.check`), and that all are evaluated alike. Prints notes.
-
-    Raises `ConfigError` if a trial that has to run could not use its data. Data that are not on this machine are
-    skipped: `Submission.plan_trials` reports them.
-    """
-    if submission.spec.program is not None:
-        return
-    trials_by_data: dict[str, PlannedTrial] = {}
-    to_run = set()
-    for trial, row in zip(trials, submission.read_rows(trials), strict=True):
-        with use_kept_code(trial):
-            data_key = data_cache_key(trial.config)
-            has_files = bool(data_path_parameters(trial.config.task.name))
-        if submission.has_to_run(row):
-            to_run.add(data_key)
-        if data_key in to_run or has_files:  # files of finished trials may have a leak
-            trials_by_data.setdefault(data_key, trial)
-    notes = list(describe_evaluation_mismatches(trials))
-    if to_run:
-        notes += describe_sparse_evaluations(trials)
-    for data_key, trial in trials_by_data.items():
-        try:
-            with console.status("checking the data"), use_kept_code(trial):
-                notes += summarize_data(trial.config).notes
-        except MissingError:
-            continue
-        except ConfigError as error:
-            if data_key in to_run:
-                raise ConfigError(f"{submission.spec.source}: variant {trial.identity.variant}: {error}") from error
-            notes.append(str(error))
-    for config in {repr(trial.config.task): trial.config for trial in trials if trial.kept_from is None}.values():
-        notes += describe_undeclared_files(config)
-    for note in dict.fromkeys(notes):
-        print_warning(escape_unprintable(note), console)
-
-
-def handle_outdated_trials(to_run: Sequence[TrialRow], submission: Submission, console: Console) -> None:
-    """Reports trials that an earlier version of the trainer started, and moves away those that are trained again."""
-    outdated = [row for row in to_run if row.other_code]
-    to_restart = [row for row in outdated if submission.rerun_changed or not has_checkpoint(row)]
-    if not outdated:
-        return
-    reasons = filter(None, {why_results_outdated(TrialRecord(row.path)) for row in outdated})
-    console.print(
-        f"an earlier version of the trainer began {len(outdated)} of them: {'; '.join(reasons)}", soft_wrap=True
-    )
-    if len(to_restart) < len(outdated):
-        console.print(
-            f"{len(outdated) - len(to_restart)} will resume with this version: "
-            "add --rerun-changed to train from the start",
-            soft_wrap=True,
-        )
-    if to_restart:
-        supersede_trials(to_restart, submission.spec.name, submission.uri)
-        old_dir = submission.sweep_dir / SUPERSEDED_DIR
-        console.print(f"{len(to_restart)} start again from step 0: their records are kept in {old_dir}", soft_wrap=True)
 
 
 def build_submission_plan(submission: Submission, trials: Sequence[PlannedTrial], description: str) -> dict[str, Any]:

@@ -174,7 +174,7 @@ class JobQueue:
                 "has not submitted their code: if you trust it, run the sweep with these files yourself",
                 soft_wrap=True,
             )
-        beside = None if record.beside is None else (self._find_folder(record) / record.beside).resolve()
+        code_folder = None if record.beside is None else (self._find_folder(record) / record.beside).resolve()
         cwd = Path(record.cwd) if self._has_local_paths(record) else None
         if self.tracking is not None and is_trusted:  # no other account decides what this one uploads
             self.tracking = self.tracking.with_plan(record.plan)
@@ -182,7 +182,7 @@ class JobQueue:
         self.jobs: dict[str, TrialJob] = {}
         for trial in allowed:
             job = build_trial_job(self.submission, trial, tracking, self.stop.file, record)
-            self.jobs[trial.directory] = replace(job, beside=beside, cwd=cwd)
+            self.jobs[trial.directory] = replace(job, code_folder=code_folder, cwd=cwd)
         for name, job in self.running.items():
             if name not in self.trials or self.trials[name].config.trainer.steps != job.config.trainer.steps:
                 self.stop.stop_job(job.key)
@@ -204,7 +204,7 @@ class JobQueue:
         if origin is None:
             return False
         [row] = read_trial_rows(self._shared.path, [{**self.record.entries[name], "directory": origin}], glance=True)
-        return origin in self.running or row.standing is TrialState.running
+        return origin in self.running or row.state is TrialState.running
 
     def copy_origin(self, name: str) -> None:
         """Creates the trial's folder from that of its former name, if it has one."""

@@ -32,7 +32,7 @@ class BaseModelJob(NamedTuple):
     """The first trial that needs a base model, with the folder of its modules and its GPUs."""
 
     trial: PlannedTrial
-    beside: Path | None
+    code_folder: Path | None
     devices: Sequence[str]
 
 
@@ -50,12 +50,12 @@ class BaseModelTraining:
         self._running: dict[str, tuple[BaseProcess, Connection]] = {}
         self._progress_by_model: dict[str, float] = {}
 
-    def add(self, trial: PlannedTrial, beside: Path | None = None, devices: Sequence[str] = ()) -> None:
-        """Trains the trial's base model if it is missing. See `TrialJob` for `beside` and `devices`."""
+    def add(self, trial: PlannedTrial, code_folder: Path | None = None, devices: Sequence[str] = ()) -> None:
+        """Trains the trial's base model if it is missing. See `TrialJob` for `code_folder` and `devices`."""
         missing = find_missing_base_models(collect_base_model_configs([trial]), self._bases_dir)
         if missing and trial.base not in self._progress_by_model:
             self._progress_by_model[trial.base] = 0.0
-            self._waiting.append(BaseModelJob(trial, beside, devices))
+            self._waiting.append(BaseModelJob(trial, code_folder, devices))
             self._start_waiting_models()
 
     def __enter__(self) -> Self:
@@ -142,8 +142,8 @@ def _train_base_model(job: BaseModelJob, bases_dir: Path, sender: Connection) ->
         signal.signal(signal_number, signal.SIG_IGN)
     if job.devices:
         os.environ["CUDA_VISIBLE_DEVICES"] = ",".join(job.devices)
-    if job.beside is not None:
-        set_code_search_folder(job.beside)
+    if job.code_folder is not None:
+        set_code_search_folder(job.code_folder)
     trial = job.trial
     with freeze_imports():  # only in this process, because the driver needs no torch
         from minrl.trainer.trial.base_models.ensure import ensure_base_model

@@ -58,7 +58,7 @@ def find_reusable_trials(trials: Sequence[PlannedTrial], runs_dir: Path, but: st
 
 def _is_reusable_for(row: TrialRow, trial: PlannedTrial) -> bool:
     """Whether `row` has the results of `trial`. With equal ids, it may still have an earlier release's base model."""
-    if row.standing not in FINISHED_STATES or row.other_code or 0 < trial.config.trainer.steps < row.step:
+    if row.state not in FINISHED_STATES or row.is_outdated or 0 < trial.config.trainer.steps < row.step:
         return False
     return find_recorded_base_id(TrialRecord(row.path), trial.config, row.path.parents[1] / ".bases") in (
         None,

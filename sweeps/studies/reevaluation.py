@@ -39,14 +39,14 @@ POLL_S = 0.5
 class ReevaluationJob:
     """What a process needs to evaluate one trial.
 
-    beside: the folder of the sweep file. storage: where the trained model is, if not on this machine.
+    code_folder: the folder of the sweep file. storage: where the trained model is, if not on this machine.
     """
 
     path: Path
     size: EvaluationSize
     runs_dir: Path
     allowed_code: tuple[str, ...]
-    beside: Path | None
+    code_folder: Path | None
     storage: ObjectStorage | None
 
 
@@ -73,7 +73,7 @@ def reevaluate_sweep(
     try:
         with lock_sweep(sweep_dir):
             rows = read_ledger(sweep_dir)
-            ended = [row for row in rows if row.standing is TrialState.done or _is_stopped_with_policy(row)]
+            ended = [row for row in rows if row.state is TrialState.done or _is_stopped_with_policy(row)]
             if not ended:
                 raise ConfigError(f"no trial of {sweep} is done: run `minrl sweep {sweep}` first")
             first = TrialRecord(ended[0].path)
@@ -105,7 +105,7 @@ def reevaluate_sweep(
 
 
 def _is_stopped_with_policy(row: TrialRow) -> bool:
-    return row.standing is TrialState.stopped and (row.path / "policy").is_dir()
+    return row.state is TrialState.stopped and (row.path / "policy").is_dir()
 
 
 def _is_from_archive(row: TrialRow) -> bool:
@@ -206,8 +206,8 @@ def run_evaluation_job(job: ReevaluationJob) -> list[str]:
     from minrl.trainer.trial.reevaluate import reevaluate_trial  # only here, because the driver needs no PyTorch
 
     move_cwd_last_in_sys_path()
-    if job.beside is not None:
-        set_code_search_folder(job.beside)
+    if job.code_folder is not None:
+        set_code_search_folder(job.code_folder)
     with nullcontext() if job.storage is None else sync_for_evaluation(job.path, job.storage):
         return reevaluate_trial(job.path, job.size, job.runs_dir, job.allowed_code)
 

@@ -13,7 +13,7 @@ from minrl.sweeps.running.repair.doctor import find_file_faults
 def test_a_copied_sweep_is_finished_and_intact(tmp_path: Path) -> None:
     file = write_copied_sweep(tmp_path, runs=2, steps=5)
     rows = read_ledger(tmp_path / "runs" / file.stem)
-    assert [(row.variant, row.seed, row.standing, row.step) for row in rows] == [
+    assert [(row.variant, row.seed, row.state, row.step) for row in rows] == [
         ("grpo", 0, TrialState.done, 5),
         ("clip_1", 0, TrialState.done, 5),
     ]

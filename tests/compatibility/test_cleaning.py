@@ -60,7 +60,7 @@ def explain(submission):
 def test_new_seeds_and_variants_get_the_data_of_their_sweep(sweep):
     submission = submit(sweep)
     trials = submission.plan_trials()
-    assert submission.read_rows(trials)[0].standing is TrialState.done
+    assert submission.read_rows(trials)[0].state is TrialState.done
     assert all(has_data_of(sweep, trial) for trial in trials)
 
 

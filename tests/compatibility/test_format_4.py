@@ -40,4 +40,4 @@ def test_compare(stored: Stored, sweep: str, against: str, tmp_path: Path) -> No
 def test_finished_sweeps_are_found_done(stored: Stored, sweep: str, tmp_path: Path) -> None:
     shutil.copytree(stored.folder, tmp_path, dirs_exist_ok=True)
     submission = Submission(load_spec(tmp_path / f"{sweep}.yaml"), tmp_path / "runs", None)
-    assert [row.standing for row in submission.read_rows(submission.plan_trials())] == [TrialState.done] * 6
+    assert [row.state for row in submission.read_rows(submission.plan_trials())] == [TrialState.done] * 6

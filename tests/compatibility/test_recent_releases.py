@@ -89,7 +89,7 @@ def submission(stored: Stored, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
 )
 def test_finished_sweeps_are_found_done(submission, sweep: str) -> None:
     submitted = submission(sweep)
-    assert {row.standing for row in submitted.read_rows(submitted.plan_trials())} == {TrialState.done}
+    assert {row.state for row in submitted.read_rows(submitted.plan_trials())} == {TrialState.done}
 
 
 @pytest.mark.parametrize(("stored", "step"), [(THREE, 11), (FOUR, 10), (FIVE, 8), (SIX, 8)], indirect=["stored"])

@@ -184,7 +184,7 @@ def test_a_killed_trial_is_reported(page: Page, sweep: Sweep) -> None:
     assert status is not None
     with Popen(["sleep", "600"]) as process:
         sweep.first().write_status(replace(status, pid=process.pid, updated_at=time.time()))
-        assert read_ledger(sweep.folder)[0].standing is TrialState.running
+        assert read_ledger(sweep.folder)[0].state is TrialState.running
         process.kill()
     page.get_by_text("its process has ended").wait_for()
     sweep.step()

@@ -95,9 +95,8 @@ def start_python(arguments: Sequence[str], folder: Path) -> subprocess.Popen[str
 @pytest.fixture(scope="session")
 def bases(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with the base model of the small trials, trained once: each sweep would start a process for it."""
-    from minrl.trainer.trial.base_models.ensure import (
-        ensure_base_model,  # here, for most tests of this folder need no torch
-    )
+    # Imported here, for most tests of this folder need no torch.
+    from minrl.trainer.trial.base_models.ensure import ensure_base_model
 
     folder = tmp_path_factory.mktemp("bases")
     ensure_base_model(compose(SECOND_LONG), folder)

@@ -16,7 +16,7 @@ from minrl.trainer.records.system_metrics import read_system_metrics
 
 def assert_same_trials(expected: Path, found: Path) -> None:
     rows = read_ledger(found / "small")
-    assert [row.standing for row in rows] == [TrialState.done] * len(rows)
+    assert [row.state for row in rows] == [TrialState.done] * len(rows)
     for row in rows:
         other = expected / "small" / row.path.name
         assert _numbers(row.path) == _numbers(other)

@@ -34,14 +34,14 @@ def assert_warns_once(result, exit_code=0):
 def test_ray_and_workers_finish(command, minrl_process, write_spec, runs_dir, store_of_runs, tmp_path):
     (tmp_path / "sitecustomize.py").write_text(SITECUSTOMIZE)
     assert_warns_once(minrl_process(command, str(write_spec())))
-    assert [row.standing for row in read_ledger(runs_dir / "small")] == [TrialState.done] * 2
+    assert [row.state for row in read_ledger(runs_dir / "small")] == [TrialState.done] * 2
 
 
 def test_dry_runs_and_added_seeds(minrl, write_spec, recorded_here, broken):
     file = str(write_spec(variants=GRPO))
     for options in ("", "--add-seeds 1 --dry-run", "--dry-run --machine 8xH100", "--add-seeds 1"):
         assert_warns_once(minrl("sweep", file, "--offline", *options.split()))
-    assert [row.standing for row in read_ledger(recorded_here / "small")] == [TrialState.done] * 2
+    assert [row.state for row in read_ledger(recorded_here / "small")] == [TrialState.done] * 2
 
 
 def test_init(minrl, tmp_path, broken):

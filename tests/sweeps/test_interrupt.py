@@ -105,7 +105,7 @@ def test_a_step_that_outlasts_the_grace_is_left_to_the_last_checkpoint(
     printed, _ = process.communicate(timeout=TIMEOUT_S)  # the step itself never ends
     assert process.returncode == 128 + signal.SIGUSR1, printed
     assert "2 s of grace" in printed
-    assert {row.standing for row in read_ledger(tmp_path / "runs" / "small")} <= {
+    assert {row.state for row in read_ledger(tmp_path / "runs" / "small")} <= {
         TrialState.interrupted,
         TrialState.planned,
     }
@@ -129,7 +129,7 @@ def _assert_stopped(process: Started, number: signal.Signals, sweep_dir: Path) -
     assert process.returncode == 128 + number, printed
     assert "run the same command again to resume" in printed
     rows = read_ledger(sweep_dir)
-    assert {row.standing for row in rows} <= {TrialState.interrupted, TrialState.planned}
+    assert {row.state for row in rows} <= {TrialState.interrupted, TrialState.planned}
     begun = [row for row in rows if row.step > 0]
     assert begun
     assert all((row.path / "checkpoints" / f"step_{row.step}").is_dir() for row in begun)

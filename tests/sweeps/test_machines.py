@@ -54,7 +54,7 @@ def test_a_trial_resumes_elsewhere_when_its_machine_dies(
         (runs_dir / "go").touch()
         said, _ = sweep.communicate()
     assert sweep.returncode == 0, said
-    assert {row.standing for row in rows(runs_dir)} == {TrialState.done}
+    assert {row.state for row in rows(runs_dir)} == {TrialState.done}
     lost = by_host[machines[2].name]
     assert f"resumed after a process had died: {lost.variant}, seed 0" in said
     record = TrialRecord(lost.path)

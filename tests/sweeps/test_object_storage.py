@@ -33,7 +33,7 @@ def rows(sweep: Path) -> list[TrialRow]:
 def numbers(sweep: Path) -> Numbers:
     """All that a trial logged but times, by the trial; every trial is done."""
     found = rows(sweep)
-    assert {row.standing for row in found} == {TrialState.done}, [(row.name, row.standing, row.reason) for row in found]
+    assert {row.state for row in found} == {TrialState.done}, [(row.name, row.state, row.reason) for row in found]
     return {
         row.name: [
             (line.step, {key: value for key, value in line.metrics.items() if not keys.is_machine_metric(key)})
@@ -90,7 +90,7 @@ def test_a_stopped_sweep_resumes_in_an_empty_runs_folder(
         said, _ = first.communicate()
         assert first.returncode == 130, said
         (stopped,) = rows(runs_dir / "small")
-        assert stopped.standing is TrialState.interrupted
+        assert stopped.state is TrialState.interrupted
         assert TrialRecord(stopped.path).checkpoint_step() == stopped.step
 
         (tmp_path / "elsewhere").mkdir()

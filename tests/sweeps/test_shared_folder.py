@@ -97,7 +97,7 @@ def test_twelve_trials_on_three_nodes_end_as_on_one_machine(
         said, _ = sweep.communicate()
     assert sweep.returncode == 0, said
     rows = read_ledger(shared / "small")
-    assert [row.standing for row in rows] == [TrialState.done] * 12
+    assert [row.state for row in rows] == [TrialState.done] * 12
     ended = {status.host: status.updated_at for row in rows if (status := TrialRecord(row.path).status())}
     assert len(ended) == 3
     assert sum(each > time.time() + AHEAD_S / 2 for each in ended.values()) == 1

@@ -98,7 +98,7 @@ def test_a_job_that_is_stopped_keeps_its_checkpoints(
     first.send_signal(number)
     said, _ = first.communicate()
     assert (first.returncode, told.read_text()) == (128 + number, f"requeue {job_id}\n" * requeued), said
-    assert {row.standing for row in _rows(runs_dir) if row.variant == "grpo"} == {TrialState.interrupted}
+    assert {row.state for row in _rows(runs_dir) if row.variant == "grpo"} == {TrialState.interrupted}
     _, alive = psutil.wait_procs(processes, timeout=30)
     assert not alive
 
@@ -106,7 +106,7 @@ def test_a_job_that_is_stopped_keeps_its_checkpoints(
         second = submit(nodes=1)
         said, _ = second.communicate()
         assert second.returncode == 0, said
-        assert {row.standing for row in _rows(runs_dir)} == {TrialState.done}
+        assert {row.state for row in _rows(runs_dir)} == {TrialState.done}
         assert told.read_text().count("requeue") == requeued
 
 

@@ -62,7 +62,7 @@ def test_a_sweep_that_was_stopped_before_its_first_trial_runs_by_the_same_comman
     assert started["default_worker.py"] == 1  # no process starts that runs no trial
 
     first, second = read_ledger(runs_dir / "small")
-    assert [(row.variant, row.standing) for row in (first, second)] == [
+    assert [(row.variant, row.state) for row in (first, second)] == [
         ("grpo", TrialState.done),
         ("raft", TrialState.done),
     ]

@@ -110,7 +110,7 @@ def test_trials_fail_or_resume_by_themselves_and_a_sweep_finds_tasks_next_to_its
     assert done.returncode == 1, printed + done.stderr
     rows = {row.variant: row for row in read_ledger(tmp_path / "runs" / "small")}
     standings = {"beside": TrialState.done, "broken": TrialState.failed, "once": TrialState.done}
-    assert {name: rows[name].standing for name in standings} == standings
+    assert {name: rows[name].state for name in standings} == standings
 
     first, last = (tmp_path / "told").read_text().splitlines()
     assert first == "small: broken-seed0 has failed: RuntimeError: broken on purpose"
@@ -121,7 +121,7 @@ def test_trials_fail_or_resume_by_themselves_and_a_sweep_finds_tasks_next_to_its
     assert f"failed: broken, seed 0: RuntimeError: broken on purpose\n  log: {log}" in printed
     assert "Traceback" in log.read_text()
 
-    assert rows["once"].died == 1
+    assert rows["once"].crash_count == 1
     assert "resumed after a process had died: once, seed 0\n" in printed
     assert [line.step for line in TrialRecord(rows["once"].path).metric_lines()] == [0, 1, 2, 3, 4]
     assert (folder / "Always").read_text() == "xx"  # the first time, and one more
@@ -157,4 +157,4 @@ def test_a_task_that_no_base_can_be_trained_on_is_rejected_in_one_line(
     code, printed = minrl("sweep", str(spec), "--offline")
     assert code == 2, printed
     assert printed.splitlines()[-1].startswith("error: task bare:Bare has no demonstrations to train a toy base on:")
-    assert [row.standing for row in read_ledger(tmp_path / "runs" / "small")] == [TrialState.planned]
+    assert [row.state for row in read_ledger(tmp_path / "runs" / "small")] == [TrialState.planned]

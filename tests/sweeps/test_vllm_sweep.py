@@ -33,7 +33,7 @@ def test_trials_in_one_process_each_have_their_own_engine(
     code, output = minrl_process("sweep", str(spec), "--offline", "--concurrency", "1")
     assert code == 0, output
     first, second = read_ledger(tmp_path / "runs" / "small")
-    assert (first.standing, second.standing) == (TrialState.done, TrialState.done)
+    assert (first.state, second.state) == (TrialState.done, TrialState.done)
     records = [TrialRecord(row.path) for row in (first, second)]
     statuses = [record.status() for record in records]
     assert len({status.pid for status in statuses if status is not None}) == 1, "both in one process"
@@ -63,7 +63,7 @@ def test_no_step_runs_next_to_the_models_of_a_trunk(command, tmp_path, write_spe
     code, output = minrl_process(command, str(spec), "--offline")
     assert code == 0, output
     rows = read_ledger(tmp_path / "runs" / "small")
-    assert [(row.standing, row.died) for row in rows] == [(TrialState.done, 0)] * 2
+    assert [(row.state, row.crash_count) for row in rows] == [(TrialState.done, 0)] * 2
     for row in rows:
         trunk, own = (line.metrics["method/models"] for line in TrialRecord(row.path).metric_lines()[1:3])
         assert own == trunk

@@ -82,7 +82,7 @@ def test_three_nodes_share_a_folder_without_locks(
     printed = [worker.communicate()[0] for worker in workers]
     assert [worker.returncode for worker in workers] == [0, 0, 0], "\n".join(printed)
     rows = read_ledger(shared / "small")
-    assert [row.standing for row in rows] == [TrialState.done] * 8
+    assert [row.state for row in rows] == [TrialState.done] * 8
     assert {status.host for row in rows if (status := TrialRecord(row.path).status())} == {"a", "b", "c"}
     leases = sorted(folder.name for folder in (shared / "small" / LEASES_DIR).iterdir())
     assert leases == sorted(f"{row.path.name}.1" for row in rows), "a trial was taken twice"
@@ -102,13 +102,13 @@ def test_the_trial_of_a_node_that_died_is_resumed_on_another_one(
     died.kill()
     died.communicate()
     (row,) = read_ledger(shared / "small")
-    assert row.standing is TrialState.running  # for all that other nodes can see
+    assert row.state is TrialState.running  # for all that other nodes can see
     worker = work("d", spec)
     printed, _ = worker.communicate()
     assert worker.returncode == 0, printed
     assert "waiting for trials whose workers may be gone" in printed
     (row,) = read_ledger(shared / "small")
-    assert (row.standing, row.step, row.died) == (TrialState.done, 4, 1)
+    assert (row.state, row.step, row.crash_count) == (TrialState.done, 4, 1)
 
 
 @pytest.mark.thorough
@@ -122,6 +122,6 @@ def test_a_trial_whose_processes_die_is_tried_again_a_few_times(
     printed, _ = worker.communicate()
     assert worker.returncode == 1, printed
     always, once = sorted(read_ledger(tmp_path / "runs" / "small"), key=lambda row: row.variant)
-    assert (once.standing, always.standing) == (TrialState.done, TrialState.failed)
+    assert (once.state, always.state) == (TrialState.done, TrialState.failed)
     assert always.reason == "the command was killed"
     assert [len((tmp_path / f"{name}.tries").read_text()) for name in variants] == [2, 3]

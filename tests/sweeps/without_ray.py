@@ -72,7 +72,7 @@ class NoBases:
     def __init__(self, bases_dir: Path) -> None:
         self.bases_dir = bases_dir
 
-    def add(self, trial, beside=None, devices=()) -> None: ...
+    def add(self, trial, code_folder=None, devices=()) -> None: ...
 
     def __enter__(self) -> Self:
         return self
@@ -86,7 +86,7 @@ class NoBases:
 class BasesHere(NoBases):
     """The same for trials that are trained: the bases are made first, in this process."""
 
-    def add(self, trial, beside=None, devices=()) -> None:
+    def add(self, trial, code_folder=None, devices=()) -> None:
         from minrl.sweeps.planning.code import run_from_copy
         from minrl.trainer.trial.base_models.ensure import ensure_base_model  # here, for it brings PyTorch
 

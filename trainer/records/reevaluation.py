@@ -38,9 +38,8 @@ def write_final_evaluation(
 
     `groups` are those of the last policy, `averaged` those of the averaged weights.
     """
-    from minrl.trainer.records.solve_counts import (
-        write_solve_counts,  # here, because it brings pyarrow, which reading does not need
-    )
+    # Imported here, because it brings pyarrow, which reading does not need.
+    from minrl.trainer.records.solve_counts import write_solve_counts
 
     if (record.path / FINAL_EVAL_FILE).exists():
         (record.path / MIRROR_FILE).unlink(missing_ok=True)

@@ -128,9 +128,8 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
     if passed is not None and cache_key in passed:
         return
     if data_path_parameters(config.task.name):
-        from minrl.trainer.data.prepare.required_datasets import (
-            require_prepared_datasets,  # only here, because it brings pyarrow
-        )
+        # Imported here, because it brings pyarrow.
+        from minrl.trainer.data.prepare.required_datasets import require_prepared_datasets
 
         require_prepared_datasets(config.task)
     task = load_task(config.task)

@@ -52,9 +52,9 @@ def estimate_seconds_left(rows: Sequence[TrialRow], concurrency: int, since: flo
     since: when this submission started. Resumed trials were interrupted before for an unknown time.
     """
     step_s = _estimate_seconds_per_step(rows, since)
-    remaining = sorted((row for row in rows if row.standing not in FINISHED_OR_FAILED), key=lambda row: -row.step)
+    remaining = sorted((row for row in rows if row.state not in FINISHED_OR_FAILED), key=lambda row: -row.step)
     # A custom trainer may not tell its number of steps in advance.
-    default_steps = max((row.step for row in rows if row.standing is TrialState.done), default=0)
+    default_steps = max((row.step for row in rows if row.state is TrialState.done), default=0)
     if step_s is None or not all(row.steps or default_steps for row in remaining):
         return None
     return compute_makespan(
@@ -80,7 +80,7 @@ def _estimate_seconds_per_step(rows: Iterable[TrialRow], since: float) -> float 
 
 def _get_uninterrupted_seconds(row: TrialRow, since: float = 0.0) -> float | None:
     """Seconds from start to end of a trial that ended without an interruption; otherwise None."""
-    if row.standing not in FINISHED_OR_FAILED or row.started_at is None or row.updated_at is None:
+    if row.state not in FINISHED_OR_FAILED or row.started_at is None or row.updated_at is None:
         return None
     return None if row.started_at < since < row.updated_at else row.updated_at - row.started_at
 
@@ -114,7 +114,7 @@ def find_measured_speed(scale: str, runs_dir: Path) -> MeasuredSpeed | None:
         if plan.get("scale") != scale:
             continue
         rows = read_trial_rows(runs_dir / name, plan["trials"], glance=True)
-        done = [row for row in rows if row.standing is TrialState.done]
+        done = [row for row in rows if row.state is TrialState.done]
         speeds = [speed for row in done[:MAX_TRIALS_READ] if (speed := _measure_trial_speed(row)) is not None]
         if speeds:
             training, evaluating, rest = map(statistics.median, zip(*speeds, strict=True))

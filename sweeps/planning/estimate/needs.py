@@ -100,9 +100,8 @@ def estimate_local_seconds(
 
 def count_expected_heldout(config: TrialConfig) -> int | None:
     """The number of held-out problems. Before the data are prepared, it is the published size of their sets."""
-    from minrl.trainer.data.prepare.required_datasets import (
-        count_published_heldout,  # only here, because it brings pyarrow
-    )
+    # Imported here, because it brings pyarrow.
+    from minrl.trainer.data.prepare.required_datasets import count_published_heldout
 
     return count_task_heldout_problems(config) or count_published_heldout(config.task)
 

@@ -115,7 +115,7 @@ def wait_for_orphaned_trials(read_rows: ReadRows, console: Console) -> list[Tria
     has_printed = False
     while True:
         rows = read_rows()
-        running = [row for row in rows if row.standing is TrialState.running]
+        running = [row for row in rows if row.state is TrialState.running]
         if not running:
             return rows
         if time.monotonic() > deadline:
@@ -135,7 +135,7 @@ def _find_resume_step(row: TrialRow) -> int | None:
 
 def describe_resumed_trials(to_run: Sequence[TrialRow]) -> list[str]:
     """Lines that say which trials resume, and from which step, and which start again. Empty if none had started."""
-    started = [row for row in to_run if row.standing is not TrialState.planned]
+    started = [row for row in to_run if row.state is not TrialState.planned]
     resuming = []
     restarting = []
     shown_errors: set[str | None] = set()
@@ -143,7 +143,7 @@ def describe_resumed_trials(to_run: Sequence[TrialRow]) -> list[str]:
         step = _find_resume_step(row)
         total = f" of {row.steps}" if row.steps else ""
         failed = ""
-        if row.standing is TrialState.failed:
+        if row.state is TrialState.failed:
             failed = " after it failed" + ("" if row.reason in shown_errors else f" ({row.reason})")
             shown_errors.add(row.reason)
         if step is not None:

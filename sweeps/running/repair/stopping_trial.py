@@ -54,7 +54,7 @@ def stop_trials(
     chosen = [(shared, row) for shared in sweeps for row in _select_rows(read_ledger(shared.path), names, variants)]
     messages, obstacles = [], []
     # Waiting trials come first, so that none takes the place of one that has just stopped.
-    for shared, row in sorted(chosen, key=lambda pair: pair[1].standing is TrialState.running):
+    for shared, row in sorted(chosen, key=lambda pair: pair[1].state is TrialState.running):
         prefix = f"{shared.path.name}: " if len(sweeps) > 1 else ""
         try:
             with shared.edit_trial_folder(row.path):
@@ -93,10 +93,10 @@ def get_short_trial_name(row: TrialRow) -> str:
 
 def stop_trial(row: TrialRow, reason: str) -> str:
     """Stops the trial, and returns a message about what happens now. Raises `ConfigError` if it has already ended."""
-    if row.standing in FINISHED_STATES:
-        raise ConfigError(f"{row.name} has ended already: it is {row.standing}")
+    if row.state in FINISHED_STATES:
+        raise ConfigError(f"{row.name} has ended already: it is {row.state}")
     request_stop(row.path, reason)
-    if row.standing is TrialState.running:
+    if row.state is TrialState.running:
         return f"{row.name} stops after its current step"
     _write_state(TrialRecord(row.path), LifecycleState.stopped, reason)
     return f"{row.name} is stopped: it will not start again"
@@ -105,9 +105,9 @@ def stop_trial(row: TrialRow, reason: str) -> str:
 def undo_trial_stop(row: TrialRow) -> str:
     """Undoes `stop_trial`, and returns a message. Raises `ConfigError` if the trial was not stopped that way."""
     if read_stop_request(row.path) is None:
-        raise ConfigError(f"{row.name} was not stopped by `minrl stop`: it is {row.standing}")
+        raise ConfigError(f"{row.name} was not stopped by `minrl stop`: it is {row.state}")
     (row.path / STOP_FILE).unlink()
-    if row.standing is TrialState.running:
+    if row.state is TrialState.running:
         return f"{row.name} continues"
     record = TrialRecord(row.path)
     if _write_state(record, LifecycleState.interrupted, None):

@@ -65,7 +65,7 @@ class LeaseManager:
         self._failed_before = {
             row.path.name: _get_lease_number(newest.get(row.path.name))
             for row in rows
-            if row.standing is TrialState.failed
+            if row.state is TrialState.failed
         }
 
     def read_newest(self) -> dict[str, TrialLease]:
@@ -78,16 +78,16 @@ class LeaseManager:
 
     def check_availability(self, row: TrialRow, lease: TrialLease | None) -> TrialAvailability:
         """Whether this worker can take the trial. `lease` is the newest one."""
-        if row.standing in FINISHED_STATES:
+        if row.state in FINISHED_STATES:
             return TrialAvailability.over
         if lease is None or lease.worker is None:
-            if row.standing is TrialState.failed:
+            if row.state is TrialState.failed:
                 return (
                     TrialAvailability.free
                     if self._failed_before.get(row.path.name) == _get_lease_number(lease)
                     else TrialAvailability.over
                 )
-            return TrialAvailability.unclear if row.standing is TrialState.running else TrialAvailability.free
+            return TrialAvailability.unclear if row.state is TrialState.running else TrialAvailability.free
         if lease.worker != self._worker_name:  # this worker asks only while it trains nothing
             liveness = self._monitor.check_liveness(lease.worker)
             if liveness is not WorkerLiveness.gone:
@@ -131,7 +131,7 @@ def _get_lease_number(lease: TrialLease | None) -> int:
 
 def _is_still_running_locally(row: TrialRow) -> bool:
     """Whether the trial's process still runs on this machine. It ends soon after its worker."""
-    if row.standing is not TrialState.running:
+    if row.state is not TrialState.running:
         return False
     status = TrialRecord(row.path).status()
     return (

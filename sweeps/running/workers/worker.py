@@ -35,13 +35,7 @@ from minrl.sweeps.progress.notifications import send_notification
 from minrl.sweeps.progress.views import NonfatalView, SweepProgress, open_nonfatal_view
 from minrl.sweeps.running.central_mirror import lock_sqlite_store, mirror_trials_to_mlflow
 from minrl.sweeps.running.ending import finish_sweep
-from minrl.sweeps.running.preparation import (
-    Submission,
-    check_machine,
-    check_sweep_data,
-    ensure_mlflow_parent_run,
-    handle_outdated_trials,
-)
+from minrl.sweeps.running.preparation import Submission, ensure_mlflow_parent_run
 from minrl.sweeps.running.queue import JobQueue
 from minrl.sweeps.running.repair.leftovers import lock_sweep_shared
 from minrl.sweeps.running.submitting import (
@@ -50,6 +44,8 @@ from minrl.sweeps.running.submitting import (
     print_plan_changes,
     publish_submission,
 )
+from minrl.sweeps.running.sweep_checks import check_machine, check_sweep_data
+from minrl.sweeps.running.trial_folders import handle_outdated_trials
 from minrl.sweeps.running.workers.leases import LeaseManager, TrialAvailability, TrialLease
 from minrl.sweeps.running.workers.process import TrialProcess, TrialProcessResult
 from minrl.sweeps.storage.bases import BaseModelTraining
@@ -79,7 +75,7 @@ def run_worker(submission: Submission, console: Console) -> int:
     if submission.storage is not None:
         missing.clear()
         trials = submission.plan_trials(missing)  # includes seeds that were added elsewhere
-    is_finished = all(row.standing in FINISHED_STATES for row in submission.read_rows(trials))
+    is_finished = all(row.state in FINISHED_STATES for row in submission.read_rows(trials))
     if is_finished and _has_same_trials(trials, sweep_dir):
         console.print(f"{spec.name}: all {len(trials)} trials have ended, so nothing is left to train")
         return 0
@@ -124,7 +120,7 @@ def _finish_sweep_if_last(failed: bool, queue: JobQueue, shared: SharedFolder, c
     shared.refresh()
     rows = queue.read_rows()
     if num_others := len(list_live_workers(shared)):
-        num_left = sum(row.standing not in FINISHED_STATES for row in rows)
+        num_left = sum(row.state not in FINISHED_STATES for row in rows)
         others_text = "another" if num_others == 1 else f"{num_others} others"
         console.print(f"this worker ends: {num_left} of {len(rows)} trials are left to {others_text}")
         return queue.stop.exit_code or int(failed)
@@ -245,7 +241,7 @@ class SweepWorker:
             queue.report_waiting(lacks_gpus=False)
             queue.copy_origin(name)
             [row] = queue.read_rows([name])  # it may show more now (`LeaseManager.acquire`)
-            if row.standing in FINISHED_STATES:
+            if row.state in FINISHED_STATES:
                 self._leases.release(lease)
             else:
                 self._train_leased_trial(queue.trials[name], row, lease, process, view)
@@ -257,7 +253,7 @@ class SweepWorker:
         self, trial: PlannedTrial, row: TrialRow, lease: TrialLease, process: TrialProcess, view: NonfatalView
     ) -> None:
         """Trains a trial to its end. If its process dies, the trial stays leased, and the next look counts this."""
-        with self._shared.edit_trial_folder(row.path, with_models=bool(row.other_code)):
+        with self._shared.edit_trial_folder(row.path, with_models=bool(row.is_outdated)):
             should_train = self._prepare_trial(trial, row, lease, view)
         if should_train:
             result = self._run_in_process(trial, process, view)
@@ -285,7 +281,7 @@ class SweepWorker:
         if reused := copy_reusable_trials([trial], submission.sweep_dir):
             view.print_line(f"{row.name} is done in {reused[row.trial_id]}, and is taken over from there")
             return False
-        if row.other_code:
+        if row.is_outdated:
             with lock_sqlite_store(submission.uri):
                 handle_outdated_trials([row], submission, self._console)
         view.print_line(f"training {row.name}" + (f" from step {row.step}" if row.step else ""))
@@ -325,7 +321,7 @@ class SweepWorker:
         """Trains the trial's base model if this runs folder lacks it. Returns False if this worker is to stop first."""
         job = self._queue.running[trial.directory]
         with BaseModelTraining(self._submission.bases_dir) as bases:
-            bases.add(trial, job.beside, job.devices)
+            bases.add(trial, job.code_folder, job.devices)
             while (share := bases.progress()) is not None:
                 view.refresh(f"training the base model: {share:.0%}")
                 if self._should_stop():

@@ -108,7 +108,7 @@ def _read_chosen_evaluation(submission: Submission) -> tuple[EvaluationSize | No
     """
     rows = read_ledger(submission.sweep_dir)
     initial_rows = [row for row in rows if row.seed in submission.spec.seeds]
-    done = [TrialRecord(row.path) for row in initial_rows if row.standing in FINISHED_STATES]
+    done = [TrialRecord(row.path) for row in initial_rows if row.state in FINISHED_STATES]
     for record in done:
         size = read_final_eval_settings(record)
         configured = final_evaluation_size(record.config())

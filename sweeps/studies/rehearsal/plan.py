@@ -142,9 +142,8 @@ class TrialShortener:
         return replace(small, base=base, others=others)
 
     def _ensure_stand_in_model(self, model: ModelConfig) -> str:
-        from minrl.trainer.trial.rehearsal.tiny_model import (
-            write_tiny_stand_in_model,  # only here, because it brings torch
-        )
+        # Imported here, because it brings torch.
+        from minrl.trainer.trial.rehearsal.tiny_model import write_tiny_stand_in_model
 
         name = str(model.path)
         if name not in self._stand_ins:

@@ -20,13 +20,8 @@ from minrl.core.values import format_scalar, pluralize
 from minrl.sweeps.planning.estimate.needs import print_setting_warnings
 from minrl.sweeps.planning.estimate.totals import SweepTotals, forecast_sweep_totals
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.sweeps.running.preparation import (
-    Submission,
-    check_machine,
-    check_sweep_data,
-    count_concurrent_trials,
-    plan_workload,
-)
+from minrl.sweeps.running.preparation import Submission
+from minrl.sweeps.running.sweep_checks import check_machine, check_sweep_data, count_concurrent_trials, plan_workload
 from minrl.sweeps.studies.rehearsal.display import print_conclusion, print_measurements, print_totals
 from minrl.sweeps.studies.rehearsal.less_memory import RETRY_DIVISORS, suggest_memory_savings
 from minrl.sweeps.studies.rehearsal.plan import (

@@ -105,7 +105,7 @@ def tune_sweep(submission: Submission, grid: TuningGrid, seeds: Sequence[int], f
             later = ", ".join(variant for variant in tuning.spec.variants if variant not in chosen)
             console.print(f"\ntuning {later}, with trunks and teachers at their best values", soft_wrap=True)
         exit_code = submit_sweep(tuning, console)
-        if exit_code or any(row.standing not in FINISHED_STATES for row in read_ledger(tuning.sweep_dir)):
+        if exit_code or any(row.state not in FINISHED_STATES for row in read_ledger(tuning.sweep_dir)):
             return exit_code
         runs = open_source(
             tuning.spec.name, submission.runs_dir, submission.uri, METRICS if spec.program is None else ALL_KEYS

@@ -55,7 +55,7 @@ def test_a_trial_without_a_run_is_planned_and_the_others_keep_their_metrics() ->
     lost = runs.runs.iloc[0]
     partial = replace(runs, runs=runs.runs.iloc[:0:-1], metrics=runs.metrics[runs.metrics["run_id"] != lost["run_id"]])
     before, after = ({row.trial_id: row for row in build_archive_trial_rows(each)} for each in (runs, partial))
-    assert Counter(row.standing for row in after.values()) == {"done": 9, "planned": 1}
+    assert Counter(row.state for row in after.values()) == {"done": 9, "planned": 1}
     assert after.pop(lost["trial_id"]).metrics == {}
     assert all(row == before[trial_id] for trial_id, row in after.items())
 

@@ -84,7 +84,7 @@ def test_a_worker_follows_a_submission_and_runs_the_submitted_script(tmp_path, m
     code, log = minrl("logs", "week")
     assert (code, worker.wait()) == (0, 0), log
     assert "b, seed 1: done" in log
-    assert [row.standing for row in read_ledger(tmp_path / "runs" / "week")] == ["done", "done"]
+    assert [row.state for row in read_ledger(tmp_path / "runs" / "week")] == ["done", "done"]
     assert not list(tmp_path.glob(".minrl-*"))
 
 
@@ -144,7 +144,7 @@ def test_a_detached_study_that_is_changed_and_killed_has_the_weights_of_a_fresh_
     early_weights = (read_ledger(sweep_dir)[0].path / WEIGHTS).read_bytes()
     assert len({TrialRecord(row.path).status().pid for row in read_ledger(sweep_dir)}) == 2
     os.kill(int(read_lock_holder(sweep_dir)[0]), signal.SIGKILL)
-    wait_until(lambda: read_ledger(sweep_dir)[1].standing != "running" and not read_lock_holder(sweep_dir))
+    wait_until(lambda: read_ledger(sweep_dir)[1].state != "running" and not read_lock_holder(sweep_dir))
     (tmp_path / "hold").unlink()
     submit(6, "--keep-code")
     _, log = minrl("logs", "small")

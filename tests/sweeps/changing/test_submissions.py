@@ -58,7 +58,7 @@ def test_trials_run_and_resume_from_the_copy(study, tmp_path, text):
 
     study.between_steps = edit_and_stop_later
     study.submit(codes=(143,))
-    assert [row.standing for row in study.rows()] == ["done", "done", "interrupted", "planned"]
+    assert [row.state for row in study.rows()] == ["done", "done", "interrupted", "planned"]
     study.minrl("sweep", "week.yaml", "--dry-run", "--keep-code")
     study.minrl("sweep", "week.yaml", "--offline", "--keep-code")
     assert (list_values(study), len(study.steps_taken)) == ({1, 2}, 8)
@@ -160,7 +160,7 @@ def test_a_running_sweep_gains_seeds_and_loses_a_variant_without_a_failure(study
 
     study.once(change)
     study.submit()
-    assert [(row.variant, row.standing) for row in study.rows()] == [("b", "done")] * 3
+    assert [(row.variant, row.state) for row in study.rows()] == [("b", "done")] * 3
     [retired] = study.sweep_dir.glob("a-*")
     assert TrialRecord(retired).status().state == "interrupted"
     study.variants["a"] = "first"
@@ -170,7 +170,7 @@ def test_a_running_sweep_gains_seeds_and_loses_a_variant_without_a_failure(study
 
 def test_a_selection_chooses_what_runs_and_hides_nothing(finished):
     finished.submit("--seeds", "1,7", "--variants", "b")
-    assert [row.standing for row in finished.rows()] == ["done"] * 4 + ["planned", "done"]
+    assert [row.state for row in finished.rows()] == ["done"] * 4 + ["planned", "done"]
     assert not list(finished.folder.glob("*_from_command.yaml"))
 
 
@@ -192,7 +192,7 @@ def test_fewer_steps_bring_the_earlier_end_back(finished):
     for steps in (3, 2, 3):
         finished.settings["trainer.steps"] = steps
         finished.submit()
-        assert {(row.step, row.standing) for row in finished.rows()} == {(steps, "done")}
+        assert {(row.step, row.state) for row in finished.rows()} == {(steps, "done")}
     assert [step for *_, step in finished.steps_taken] == [3] * 4
 
 
@@ -204,16 +204,16 @@ def test_only_the_user_removes_retired_trials(finished):
     assert all(path.exists() and path.name in printed for path in retired)
     finished.minrl("doctor", "--remove-retired", "week")
     assert not any(path.exists() for path in retired)
-    assert {row.standing for row in finished.rows()} == {"done"}
+    assert {row.state for row in finished.rows()} == {"done"}
 
 
 def test_stop_acts_on_all_that_it_is_given_or_on_nothing(study):
     def stop():
         study.minrl("stop", "week", "--variants", "b", "--trial", "a-seed9", codes=(2,))
-        assert "stopped" not in {row.standing for row in study.rows()}
+        assert "stopped" not in {row.state for row in study.rows()}
         study.minrl("stop", "week", "--variants", "b", "--trial", "a-seed1", "--trial", "a-seed2")
 
     study.seeds = [0, 1, 2]
     study.once(stop)
     study.submit()
-    assert [row.standing for row in study.rows()] == ["done"] + ["stopped"] * 5
+    assert [row.state for row in study.rows()] == ["done"] + ["stopped"] * 5

@@ -417,7 +417,7 @@ def test_evaluate_gives_the_final_evaluation_and_never_trains_again(tmp_path):
         return Sweep(tmp_path, EVALUATING, evaluate="python train.py {seed} {results} {n}", overrides={"n": solved})
 
     def standing(each):
-        return read_trial_rows(tmp_path / "runs", build_plan_entries(each.trials))[0].standing
+        return read_trial_rows(tmp_path / "runs", build_plan_entries(each.trials))[0].state
 
     Sweep(tmp_path, EVALUATING).run()
     (tmp_path / "broken").touch()

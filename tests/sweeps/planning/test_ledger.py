@@ -62,7 +62,7 @@ def begin(tmp_path: Path, trials: list[PlannedTrial]) -> Callable[..., TrialRow]
 
 def test_a_trial_without_a_folder_is_planned(trials: list[PlannedTrial], tmp_path: Path) -> None:
     rows = read_ledger(tmp_path / "small")
-    assert [row.standing for row in rows] == [TrialState.planned, TrialState.planned]
+    assert [row.state for row in rows] == [TrialState.planned, TrialState.planned]
     assert [row.name for row in rows] == ["grpo, seed 0", "grpo, seed 1"]
     assert rows[0].steps == trials[0].config.trainer.steps
     assert format_state_counts(rows) == "2 planned"
@@ -76,7 +76,7 @@ def test_a_trial_without_room_for_its_status_has_failed(
     usage = shutil.disk_usage
     monkeypatch.setattr(shutil, "disk_usage", lambda path: usage(path)._replace(free=0))
     begun, waiting = read_ledger(tmp_path / "small")
-    assert (begun.standing, waiting.standing) == (TrialState.failed, TrialState.planned)
+    assert (begun.state, waiting.state) == (TrialState.failed, TrialState.planned)
     assert "disk is full" in begun.reason
 
 
@@ -89,64 +89,62 @@ def test_a_sweep_that_was_never_submitted_has_no_rows(tmp_path: Path) -> None:
 )
 def test_the_ledger_reports_the_written_state(state: LifecycleState, begin: Callable[..., TrialRow]) -> None:
     row = begin(state, reason="because")
-    assert row.standing.value == state.value
-    assert (row.step, row.reason, row.other_code) == (3, "because", False)
+    assert row.state.value == state.value
+    assert (row.step, row.reason, row.is_outdated) == (3, "because", False)
 
 
 def test_a_trial_runs_while_its_process_does(begin: Callable[..., TrialRow]) -> None:
-    assert begin(LifecycleState.running).standing is TrialState.running
+    assert begin(LifecycleState.running).state is TrialState.running
 
 
 def test_a_trial_whose_process_is_gone_is_interrupted(begin: Callable[..., TrialRow]) -> None:
     beyond_any = 2**22 + 1  # Linux gives no process such a number
-    assert begin(LifecycleState.running, pid=beyond_any).standing is TrialState.interrupted
+    assert begin(LifecycleState.running, pid=beyond_any).state is TrialState.interrupted
 
 
 @pytest.mark.long
 def test_a_zombie_does_not_run(begin: Callable[..., TrialRow]) -> None:
     zombie = subprocess.Popen([sys.executable, "-c", ""])
     os.waitid(os.P_PID, zombie.pid, os.WEXITED | os.WNOWAIT)  # ended, and not yet reaped
-    assert begin(LifecycleState.running, pid=zombie.pid).standing is TrialState.interrupted
+    assert begin(LifecycleState.running, pid=zombie.pid).state is TrialState.interrupted
     zombie.wait()
 
 
 def test_a_reused_process_id_does_not_count_as_running(begin: Callable[..., TrialRow]) -> None:
     """The status is older than the process that has its number now."""
-    assert begin(LifecycleState.running, updated_at=time.time() - 86400 * 365).standing is TrialState.interrupted
+    assert begin(LifecycleState.running, updated_at=time.time() - 86400 * 365).state is TrialState.interrupted
 
 
 def test_a_remote_owner_counts_as_alive_for_three_minutes(begin: Callable[..., TrialRow]) -> None:
-    assert begin(LifecycleState.running, host="elsewhere").standing is TrialState.running
+    assert begin(LifecycleState.running, host="elsewhere").state is TrialState.running
     silent = begin(LifecycleState.running, host="elsewhere", updated_at=time.time() - 200)
-    assert silent.standing is TrialState.interrupted
+    assert silent.state is TrialState.interrupted
     with run_heartbeat(silent.path, every_s=0.01):
         while not (silent.path / HEARTBEAT_FILE).exists():  # or pytest ends it
             time.sleep(0.01)
     [row] = [row for row in read_ledger(silent.path.parent) if row.path == silent.path]
-    assert row.standing is TrialState.running, "a long step, in which no status was written"
+    assert row.state is TrialState.running, "a long step, in which no status was written"
 
 
 def test_a_trial_finished_by_an_earlier_version_is_done(begin: Callable[..., TrialRow]) -> None:
     row = begin(LifecycleState.done, step=50, code="0123456789abcdef")
-    assert row.standing is TrialState.done
-    assert row.other_code is True
+    assert row.state is TrialState.done
+    assert row.is_outdated is True
 
 
 def test_a_trial_that_is_done_has_steps_left_when_the_plan_has_more(begin: Callable[..., TrialRow]) -> None:
     row = begin(LifecycleState.done, step=40)
-    assert (row.standing, row.ended_at, row.steps) == (TrialState.interrupted, 40, 50)
+    assert (row.state, row.ended_at, row.steps) == (TrialState.interrupted, 40, 50)
     assert describe_resumed_trials([row]) == [
         "from the start: grpo, seed 0, which did not keep its state after step 40"
     ]
-    assert (
-        begin(LifecycleState.done, step=40, reason="stop_at: reward/accuracy reached 0.9").standing is TrialState.done
-    )
+    assert begin(LifecycleState.done, step=40, reason="stop_at: reward/accuracy reached 0.9").state is TrialState.done
 
 
 def test_a_trial_started_by_another_version_is_marked(begin: Callable[..., TrialRow]) -> None:
     row = begin(LifecycleState.interrupted, code="0123456789abcdef")
-    assert row.standing is TrialState.interrupted
-    assert row.other_code is True
+    assert row.state is TrialState.interrupted
+    assert row.is_outdated is True
 
 
 def test_a_trials_time_left_follows_its_pace_so_far(begin: Callable[..., TrialRow]) -> None:
@@ -225,11 +223,11 @@ def test_a_running_trial_reports_its_activity(begin: Callable[..., TrialRow], tm
         note("step 4: sampling")
         while not read_current_phase(row.path):  # or pytest ends it
             time.sleep(0.01)
-    assert read_ledger(tmp_path / "small")[0].doing == "step 4: sampling"
+    assert read_ledger(tmp_path / "small")[0].phase == "step 4: sampling"
     TrialRecord(row.path).write_status(
         TrialStatus(LifecycleState.interrupted, 3, 80, 0.0, 0.0, os.getpid(), socket.gethostname())
     )
-    assert read_ledger(tmp_path / "small")[0].doing is None
+    assert read_ledger(tmp_path / "small")[0].phase is None
 
 
 def test_the_cached_ledger_sees_changes(begin: Callable[..., TrialRow], tmp_path: Path) -> None:
@@ -237,13 +235,13 @@ def test_the_cached_ledger_sees_changes(begin: Callable[..., TrialRow], tmp_path
     plan = read_plan(tmp_path / "small")
     assert plan is not None
     look = CachedLedger(tmp_path / "small", plan["trials"])
-    assert [row.standing for row in look()] == [TrialState.failed, TrialState.planned]
+    assert [row.state for row in look()] == [TrialState.failed, TrialState.planned]
     assert all(one is again for one, again in zip(look(), look(), strict=True)), "what does not run is not read again"
     now = time.time()
     TrialRecord(ended.path).write_status(
         TrialStatus(LifecycleState.running, 4, 80, now, now, os.getpid(), socket.gethostname())
     )
-    assert [(row.standing, row.step) for row in look()] == [(TrialState.running, 4), (TrialState.planned, 0)]
+    assert [(row.state, row.step) for row in look()] == [(TrialState.running, 4), (TrialState.planned, 0)]
 
 
 def test_an_unstarted_sweep_has_no_trials_to_resume(trials: list[PlannedTrial], tmp_path: Path) -> None:

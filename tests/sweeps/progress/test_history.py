@@ -79,5 +79,5 @@ def test_the_terminal_reads_records_whole(runs: Path, minrl: Callable[..., tuple
     record.write_status(TrialStatus(LifecycleState.done, 50, 50, 1.0, 2.0, os.getpid(), "host"))
     (record.path / "config.yaml").write_text("")
     glanced = next(past for past in list_submitted_sweeps(runs, glance=True) if past.name == "first")
-    assert glanced.rows[0].standing is TrialState.done
+    assert glanced.rows[0].state is TrialState.done
     assert "1 failed" in minrl("status")[1]

@@ -18,12 +18,12 @@ HELD_OUT = keys.val_key(keys.VAL_ALL, keys.average_at(4))
 
 
 def _row(
-    label: str, seed: int, standing: TrialState = TrialState.planned, step: int = 0, accuracy: float = 0.25
+    label: str, seed: int, state: TrialState = TrialState.planned, step: int = 0, accuracy: float = 0.25
 ) -> TrialRow:
     metrics = {HELD_OUT: accuracy} if step else {}
-    if step and standing is TrialState.done:
+    if step and state is TrialState.done:
         metrics[keys.final_key(keys.VAL_ALL, keys.average_at(16))] = accuracy
-    return TrialRow(label, seed, {}, f"{label}{seed}", Path(label), standing, step, 50, metrics)
+    return TrialRow(label, seed, {}, f"{label}{seed}", Path(label), state, step, 50, metrics)
 
 
 def _shown(rows: list[TrialRow], width: int, lines: int | None = None) -> list[str]:
@@ -71,16 +71,16 @@ def test_few_seeds_are_shown_as_words() -> None:
 
 
 def test_many_seeds_are_shown_as_marks_that_differ_without_colour() -> None:
-    standings = [standing for standing in TrialState if standing is not TrialState.running]
-    rows = [_row("grpo", seed, standing) for seed, standing in enumerate(standings)]
-    rows += [_row("grpo", seed, TrialState.running, 20) for seed in range(len(standings), 10)]
+    states = [state for state in TrialState if state is not TrialState.running]
+    rows = [_row("grpo", seed, state) for seed, state in enumerate(states)]
+    rows += [_row("grpo", seed, TrialState.running, 20) for seed in range(len(states), 10)]
     _, heading, grpo, *legend = _shown(rows, 80)
     assert heading.split() == ["variant", *map(str, range(10)), "accuracy", "steps"]
     marks = grpo.split()[1:11]
     assert len(set(marks)) == len(TrialState)
-    assert marks[len(standings)] == "40"
-    for mark, standing in zip(marks, standings, strict=False):
-        assert f"{mark} {standing}" in " ".join(legend)
+    assert marks[len(states)] == "40"
+    for mark, state in zip(marks, states, strict=False):
+        assert f"{mark} {state}" in " ".join(legend)
 
 
 def test_accuracy_is_of_the_seeds_that_have_ended_and_in_brackets_before() -> None:

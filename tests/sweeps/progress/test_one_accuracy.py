@@ -78,7 +78,7 @@ def test_all_views_show_the_same_accuracy(end: dict[str, float], score: float, n
     assert any(line.startswith(f"{name} {percent}") for line in summary)
 
     console = Console(file=(output := StringIO()), width=120)
-    answers = iter([[replace(row, standing=TrialState.running) for row in rows], rows])
+    answers = iter([[replace(row, state=TrialState.running) for row in rows], rows])
     with make_progress_view(console, SweepProgress(lambda: next(answers), "mine", "")):
         pass
     assert f"12/12, {name} {percent}" in output.getvalue()

@@ -10,16 +10,16 @@ from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress import views
 
 METRICS = {keys.PERF_WALL_TIME: 200.0}
-ROW = TrialRow("grpo", 0, {}, "id", Path(), TrialState.running, 2, 9, METRICS, doing="step 3: checking answers")
+ROW = TrialRow("grpo", 0, {}, "id", Path(), TrialState.running, 2, 9, METRICS, phase="step 3: checking answers")
 
 
 @pytest.mark.parametrize(
     ("rows", "warnings"),
     [
         ([ROW] * 4, [0, 0, 1, 0]),
-        ([replace(ROW, doing=f"step 3: updating {number} of 4") for number in range(4)], [0] * 4),
-        ([replace(ROW, doing="step 3: evaluating")] * 4, [0] * 4),
-        ([replace(ROW, standing=TrialState.interrupted)] * 4, [0] * 4),
+        ([replace(ROW, phase=f"step 3: updating {number} of 4") for number in range(4)], [0] * 4),
+        ([replace(ROW, phase="step 3: evaluating")] * 4, [0] * 4),
+        ([replace(ROW, state=TrialState.interrupted)] * 4, [0] * 4),
     ],
 )
 def test_a_stall_is_reported_once(monkeypatch, rows, warnings):

@@ -54,8 +54,8 @@ def test_settings_wrap_on_a_terminal_but_not_in_a_file() -> None:
 
 
 def test_a_step_that_takes_long_is_shown_with_what_it_does() -> None:
-    row = replace(ROW, doing="step 4: updating 2 of 4")
-    for silent, state, at in ((2.0, "running", "step 3/80"), (30.0, row.doing, row.doing)):
+    row = replace(ROW, phase="step 4: updating 2 of 4")
+    for silent, state, at in ((2.0, "running", "step 3/80"), (30.0, row.phase, row.phase)):
         shown = replace(row, updated_at=time.time() - silent)
         assert [str(cell) for cell in build_trial_table([shown]).terminal().columns[2].cells] == [state]
         assert [line.plain for line in format_trial_details([shown])] == [f"running: grpo, seed 0: {at}"]
@@ -72,10 +72,10 @@ def test_a_headline_counts_steps() -> None:
 
 def test_a_trial_that_ended_early_is_shown_with_its_reason() -> None:
     rows = [
-        replace(ROW, standing=TrialState.failed, reason="RuntimeError: [red]no[/]"),
-        replace(ROW, seed=1, standing=TrialState.diverged, reason="a weight is not finite"),
-        *(replace(ROW, seed=seed, standing=TrialState.interrupted) for seed in range(2, 8)),
-        replace(ROW, seed=8, standing=TrialState.done),
+        replace(ROW, state=TrialState.failed, reason="RuntimeError: [red]no[/]"),
+        replace(ROW, seed=1, state=TrialState.diverged, reason="a weight is not finite"),
+        *(replace(ROW, seed=seed, state=TrialState.interrupted) for seed in range(2, 8)),
+        replace(ROW, seed=8, state=TrialState.done),
     ]
     assert [line.plain for line in format_trial_details(rows)] == [
         *(f"interrupted: grpo, seed {seed}: step 3/80" for seed in range(2, 6)),
@@ -86,7 +86,7 @@ def test_a_trial_that_ended_early_is_shown_with_its_reason() -> None:
 
 
 def test_the_end_of_a_sweep_shows_what_compare_says(tmp_path: Path) -> None:
-    rows = [replace(ROW, variant=label, path=tmp_path, standing=TrialState.done) for label in ("grpo", "raft", "lost")]
+    rows = [replace(ROW, variant=label, path=tmp_path, state=TrialState.done) for label in ("grpo", "raft", "lost")]
     levels = {"grpo": [0.25, 0.5, 0.125], "raft": [0.375, 0.25, nan]}
     outcome = SweepComparison("grpo", levels, "raft is better than grpo", [], is_tested=True)
     console = Console(file=StringIO(), width=80)
@@ -109,14 +109,14 @@ def trial(folder: Path, accuracy: float, last: int, final: dict[str, float] | No
     for step in range(1, last + 1):
         metrics = {keys.val_key(keys.VAL_ALL, keys.average_at(4)): accuracy, keys.ROLLOUT_ENTROPY: float(step)}
         record.append_metrics(step, metrics | (final or {} if step == last else {}))
-    record.write_status(TrialStatus(LifecycleState(row.standing), last, row.steps, 0.0, 1.0, 1, "elsewhere"))
+    record.write_status(TrialStatus(LifecycleState(row.state), last, row.steps, 0.0, 1.0, 1, "elsewhere"))
     return row
 
 
 def test_without_a_comparison_the_summary_has_the_same_estimators(tmp_path: Path) -> None:
     """Accuracy of the final evaluation, entropy and KL over the last quarter of the steps."""
     final = {keys.final_key(keys.VAL_ALL, keys.average_at(32)): 0.25, keys.ROLLOUT_KL_K1: 1.0}
-    done = trial(tmp_path / "a", 0.5, 8, final, steps=8, standing=TrialState.done)
+    done = trial(tmp_path / "a", 0.5, 8, final, steps=8, state=TrialState.done)
     assert closing([done]) == [["grpo", "1", "25.0%", "7.500", "1.000"]]
 
 
@@ -127,19 +127,19 @@ def closing(rows: list[TrialRow]) -> list[list[str]]:
 
 
 def test_the_summary_names_an_unfinished_trial_and_does_not_average_it(tmp_path: Path) -> None:
-    done = trial(tmp_path / "a", 0.2, 8, steps=8, standing=TrialState.done)
-    interrupted = trial(tmp_path / "b", 0.8, 7, steps=8, seed=1, standing=TrialState.interrupted)
+    done = trial(tmp_path / "a", 0.2, 8, steps=8, state=TrialState.done)
+    interrupted = trial(tmp_path / "b", 0.8, 7, steps=8, seed=1, state=TrialState.interrupted)
     assert closing([done, interrupted]) == [["grpo", "1", "20.0%", "7.500", "1", "interrupted"]]
 
 
 def test_a_variant_with_fewer_steps_has_its_own_late_means_in_the_summary(tmp_path: Path) -> None:
-    long = trial(tmp_path / "a", 0.2, 40, steps=40, standing=TrialState.done)
-    short = trial(tmp_path / "b", 0.3, 20, steps=20, variant="short", standing=TrialState.done)
+    long = trial(tmp_path / "a", 0.2, 40, steps=40, state=TrialState.done)
+    short = trial(tmp_path / "b", 0.3, 20, steps=20, variant="short", state=TrialState.done)
     assert closing([long, short]) == [["grpo", "1", "20.0%", "35.500"], ["short", "1", "30.0%", "18.000"]]
 
 
 def test_a_watcher_shows_the_same_time_left_as_the_driver(tmp_path: Path) -> None:
-    rows = [replace(ROW, step=20, updated_at=2.0), replace(ROW, seed=1, standing=TrialState.planned, step=0)]
+    rows = [replace(ROW, step=20, updated_at=2.0), replace(ROW, seed=1, state=TrialState.planned, step=0)]
     running = SweepProgress(lambda: rows, "mine", "a toy", at_a_time=2, since=1.0, expected=600.0)
     running.save_timing(tmp_path)
     rows[0] = replace(rows[0], step=60)
@@ -152,7 +152,7 @@ def test_a_watcher_shows_the_same_time_left_as_the_driver(tmp_path: Path) -> Non
 def test_the_log_line_of_an_ended_trial_agrees_with_the_summary() -> None:
     """A step's accuracy is that of a few problems it trains on, and is called so where nothing else is known."""
     step = {keys.REWARD_ACCURACY: 0.5, keys.ROLLOUT_ENTROPY: 0.1, keys.ROLLOUT_KL_K1: 0.02}
-    ended = replace(ROW, standing=TrialState.done, step=80, metrics=step)
+    ended = replace(ROW, state=TrialState.done, step=80, metrics=step)
     evaluated = replace(
         ended, trial_id="other", metrics={**step, keys.final_key(keys.VAL_ALL, keys.average_at(4)): 0.25}
     )
@@ -167,10 +167,10 @@ def test_the_log_line_of_an_ended_trial_agrees_with_the_summary() -> None:
 
 
 def test_trials_resumed_after_a_crash_share_one_line() -> None:
-    rows = [replace(ROW, seed=seed, standing=TrialState.done, died=seed) for seed in range(7)]
+    rows = [replace(ROW, seed=seed, state=TrialState.done, crash_count=seed) for seed in range(7)]
     told = "resumed after a process had died: grpo, seed 1; grpo, seed 2, 2 times; grpo, seed 3, 3 times; "
     assert [line.plain for line in format_trial_details(rows)] == [f"{told}grpo, seed 4, 4 times and 2 more"]
-    assert format_trial_details([replace(ROW, standing=TrialState.done)]) == []
+    assert format_trial_details([replace(ROW, state=TrialState.done)]) == []
 
 
 def test_an_error_that_trials_share_is_printed_once(tmp_path):

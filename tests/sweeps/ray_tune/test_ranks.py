@@ -48,7 +48,7 @@ def test_two_ranks_run_trial_after_trial_and_end_when_their_sweep_is_stopped_or_
     process = start("sweep", spec, "--offline")
     _wait_for_steps(sweep, process, 1)
     first, _ = read_ledger(sweep)
-    assert (first.variant, first.standing) == ("grpo", TrialState.done)
+    assert (first.variant, first.state) == ("grpo", TrialState.done)
     assert (first.path / "policy" / "model.safetensors").is_file()
     assert len(_followers(tmp_path)) == 1
     os.killpg(process.pid, signal.SIGINT)

@@ -38,7 +38,7 @@ def sweep(minrl: Minrl, write_spec: WriteSpec, recorded_here: Path) -> Callable[
 
 
 def standings(runs: Path) -> dict[str, TrialState]:
-    return {row.name: row.standing for row in read_ledger(runs / "small")}
+    return {row.name: row.state for row in read_ledger(runs / "small")}
 
 
 def with_other_code(trial: Path) -> None:

@@ -11,8 +11,9 @@ from minrl.core.host import HostMemory
 from minrl.core.machine_check import GIB
 from minrl.core.nonfatal import STRICT_VARIABLE, protect_output
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.running import preparation
-from minrl.sweeps.running.preparation import Submission, find_machine_problems
+from minrl.sweeps.running import sweep_checks
+from minrl.sweeps.running.preparation import Submission
+from minrl.sweeps.running.sweep_checks import find_machine_problems
 from minrl.trainer.config.compose import compose
 from minrl.trainer.trial import machine_needs
 from minrl.trainer.trial.machine_needs import (
@@ -147,7 +148,7 @@ def test_only_several_gpus_need_shared_memory(machine, tmp_path, ranks, shared, 
 
 
 def test_the_suggested_cores_fit(sweep, monkeypatch):
-    monkeypatch.setattr(preparation, "available_cores", lambda: 2)
+    monkeypatch.setattr(sweep_checks, "available_cores", lambda: 2)
     submission = sweep("engine=deepspeed", "engine.ranks=3")
     texts = {finding.topic: finding.text for finding in find_machine_problems(submission, submission.plan_trials([]))}
     cpus = re.search(r"cpus: ([\d.]+)", texts["cores"])[1]

@@ -61,7 +61,7 @@ def test_a_lost_sweep_continues_from_its_archive(run, write_spec, archive, train
     assert "1 to run, 0 done, 1 done in other sweeps" in run("sweep", spec, "--reuse", archive, "--dry-run")
     assert "1 of them are done in kept.zip" in run("sweep", spec, "--reuse", archive)
     rows = {row.variant: row for row in read_ledger(trained_here / "small")}
-    assert {row.standing for row in rows.values()} == {TrialState.done}
+    assert {row.state for row in rows.values()} == {TrialState.done}
     assert {variant for variant, row in rows.items() if (row.path / "policy").exists()} == {"raft"}
     assert "2 done before, 0 to run" in run("sweep", spec)
     assert "nothing is wrong" in run("doctor")
@@ -113,7 +113,7 @@ def test_trials_of_a_custom_trainer_are_reused(run, tmp_path, trained_here):
         "sweep", spec, "--allow-command", "--reuse", "kept.zip", "--runs-dir", "other", "--offline"
     )
     (before,), (after,) = (read_ledger(runs / "mine") for runs in (trained_here, tmp_path / "other"))
-    assert (after.standing, after.progress, after.other_code) == (TrialState.done, before.progress, False)
+    assert (after.state, after.progress, after.is_outdated) == (TrialState.done, before.progress, False)
     assert TrialRecord(after.path).metric_lines() == TrialRecord(before.path).metric_lines()
 
 

@@ -122,9 +122,8 @@ def read_samples_table(record: TrialRecord, step: int | None = None) -> dict[str
 
     None if there are none yet, and for a damaged file. That file is sent as it is, and `minrl doctor` reports it.
     """
-    from minrl.trainer.records.samples import (
-        read_parquet_rows,  # here, because it imports pyarrow, which `minrl status` does not need
-    )
+    # Imported here, because it imports pyarrow, which `minrl status` does not need.
+    from minrl.trainer.records.samples import read_parquet_rows
 
     folder = record.path / "samples"
     steps = list_saved_steps(folder, ".parquet")

@@ -90,9 +90,8 @@ def build_chat_format(
     task: object, config: TaskConfig, tokenizer: PreTrainedTokenizerBase, eos_ids: Sequence[int]
 ) -> ChatFormat:
     """Builds the chat format of a task, and adds the task's tools to the tokenizer's prompts."""
-    from minrl.trainer.sampling.multi_turn.chat_format import (
-        ChatFormat,  # only here, because tasks with one turn do not need it
-    )
+    # Imported here, because tasks with one turn do not need it.
+    from minrl.trainer.sampling.multi_turn.chat_format import ChatFormat
 
     schemas = load_tool_schemas(task, config)
     set_tool_schemas(tokenizer, schemas)

@@ -28,7 +28,7 @@ _MEMORY_REMARKS = {  # parts of a trial's memory, with remarks
     "logits": "of one chunk, with the head's gradient",
     "casts": "of the weights, to bfloat16",
     "scoring": _REUSED,
-    "generator": "",
+    "sampler": "",
 }
 
 _DISK_REMARKS = {  # parts of what a trial writes, with remarks
@@ -64,7 +64,7 @@ def build_estimate_table(estimate: TrialEstimate, title: str) -> TextTable:
     rows.append(["memory", format_byte_size(memory.peak), memory_remark])
     for name, remark in _MEMORY_REMARKS.items():
         if getattr(memory, name) and (name not in ("checkpoint", "average") or memory.process):
-            note = _REUSED if name == "generator" and memory.lent else remark
+            note = _REUSED if name == "sampler" and memory.lent else remark
             rows.append([f"  {name}", format_byte_size(getattr(memory, name)), note])
     if not memory.process:
         offloaded = "a copy of a checkpoint"

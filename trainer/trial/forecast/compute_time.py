@@ -277,5 +277,5 @@ def max_concurrent_responses(
     tokens: float = config.rollout.max_tokens_in_flight
     if config.rollout.backend is GeneratorBackend.vllm:  # a share of the GPU, minus its weights
         width = 2 if computes_in_bfloat16(config) else 4
-        tokens = (memory.generator - parameters * width) / shape.cache_bytes(width)
+        tokens = (memory.sampler - parameters * width) / shape.cache_bytes(width)
     return max(0.0, tokens / (prompt + config.rollout.max_response_length))

@@ -5,7 +5,7 @@ The estimate is for the fullest GPU, which is that of rank 0, because it may sam
 - weights, gradients and optimizer state as the engine keeps them, and the reference
 - what one micro-batch stores for the backward pass
 - the logits of one chunk, and the gradient that it gives the head
-- what autocast converts, and the generator's cache
+- what autocast converts, and the sampler's cache
 - on a CPU, what the process needs before it has a model
 
 rollout.max_tokens_in_flight, engine.micro_batch_tokens and logit_chunk_tokens are upper limits, which a step with fewer
@@ -41,17 +41,17 @@ class MemoryEstimate:
     """Bytes on the fullest GPU (or of the process, on a CPU), and in the host's memory if DeepSpeed offloads.
 
     - others: the frozen models of `model.others`
-    - copy: the generator's own weights, if it has any. For vLLM on a GPU they are part of `generator`.
+    - copy: the sampler's own weights, if it has any. For vLLM on a GPU they are part of `sampler`.
     - casts: a bfloat16 copy of the weights, if the engine has float32 weights but computes in bfloat16.
     - scoring: what a forward pass over a micro-batch needs
-    - generator: its cache, and for `native` also the weights during sampling. For vLLM on a GPU, the whole share that
+    - sampler: its cache, and for `native` also the weights during sampling. For vLLM on a GPU, the whole share that
       it takes.
     - process: what the process needs before it has any model
     - checkpoint: the rank's copy of weights and moments in the host's memory, while it is written
     - average: the averaged weights, in the host's memory of all ranks together
     - asleep: always 0, because vLLM keeps no weights in the host's memory while it sleeps
     - backward: the gradients of the values inside one layer. They come after the logits are freed.
-    - lent: whether updates can use the generator's memory
+    - lent: whether updates can use the sampler's memory
     - kept: whether the gradients' memory stays reserved between updates. ZeRO-3 allocates it once, with a bucket to
       reduce them in. DeepSpeed's plain gradients stay until the next ones. The torch engine frees them.
     """
@@ -65,7 +65,7 @@ class MemoryEstimate:
     logits: float
     casts: float
     scoring: float
-    generator: float
+    sampler: float
     host: float
     process: float
     checkpoint: float
@@ -80,14 +80,14 @@ class MemoryEstimate:
     def peak(self) -> float:
         """The permanent memory, plus the largest need of updates, scoring and sampling.
 
-        If updates cannot use the generator's memory (`lent`), that is added to their need.
+        If updates cannot use the sampler's memory (`lent`), that is added to their need.
         """
         resident = self.process + self.weights + self.optimizer + self.reference + self.others + self.copy
         resident += self.gradients if self.kept else 0
         resident += self.checkpoint + self.average if self.process else 0  # on a GPU, they are not in the GPU's memory
         updating = self.activations + max(self.logits, self.backward) + (0 if self.kept else self.gradients)
         working = self.casts + max(self.scoring, updating)
-        return resident + (max(working, self.generator) if self.lent else working + self.generator)
+        return resident + (max(working, self.sampler) if self.lent else working + self.sampler)
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,7 +216,7 @@ def estimate_memory(
         casts=2.0 * cast if bf16 else 0.0,
         scoring=scored.tokens * layer_bytes
         + scored.predicted * logit_bytes,  # a layer's values are freed after the next layer
-        generator=_sampler_bytes(config, shape, parameters, device, bf16, prompt_tokens),
+        sampler=_sampler_bytes(config, shape, parameters, device, bf16, prompt_tokens),
         host=host,
         process=0.0 if config.resources.gpus else process_gib * GIB,
         checkpoint=STATE_BYTES * trained / engine.ranks,

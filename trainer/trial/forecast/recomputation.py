@@ -72,5 +72,5 @@ def _fits_with_margin(config: TrialConfig) -> bool:
     device = ACCELERATORS[str(config.resources.accelerator)]
     memory = estimate_memory(config, shape, shape.parameters, device, config.rollout.max_prompt_length)
     if memory.lent:  # these settings do not change the peak of sampling
-        memory = replace(memory, generator=0.0)
+        memory = replace(memory, sampler=0.0)
     return memory.peak / GIB + RESERVED_GIB <= MAX_MEMORY_SHARE * device.memory_gib

@@ -27,8 +27,8 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
 
 PLANNED = TrialRow("grpo", 0, {}, "id", Path("x"), TrialState.planned, 0, 10)
-DONE = replace(PLANNED, standing=TrialState.done, step=10, started_at=100.0, updated_at=130.0)
-RUNNING = replace(PLANNED, standing=TrialState.running, step=5, metrics={keys.PERF_WALL_TIME: 5.0})
+DONE = replace(PLANNED, state=TrialState.done, step=10, started_at=100.0, updated_at=130.0)
+RUNNING = replace(PLANNED, state=TrialState.running, step=5, metrics={keys.PERF_WALL_TIME: 5.0})
 
 
 def test_makespan_follows_the_concurrency() -> None:

@@ -104,7 +104,7 @@ def test_a_sweep_continues_without_the_submitting_machine(
     assert "small is stopped" in asked("stop")
     stopped = row()
     assert stopped is not None
-    assert stopped.standing is TrialState.interrupted
+    assert stopped.state is TrialState.interrupted
     assert 2 <= stopped.step < STEPS
 
     assert TrialRecord(stopped.path).environment()["code_hash"] == "sent"
@@ -151,7 +151,7 @@ def test_packages_that_the_nodes_lack_are_sent_along(
     write_spec(variants={"grpo": ["algorithm=grpo", "task.name=own_task:Slow"]}, allow_code=None)
     submit = ["submit", "small.yaml", "--address", server, "--runs-dir", str(runs_dir)]
     said, _ = start_minrl([*submit, "--requirements", str(requirements)], tmp_path).communicate()
-    assert [row.standing for row in read_ledger(runs_dir / "small")] == [TrialState.done], said
+    assert [row.state for row in read_ledger(runs_dir / "small")] == [TrialState.done], said
 
 
 @pytest.mark.machines  # as above

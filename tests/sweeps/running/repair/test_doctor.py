@@ -64,7 +64,7 @@ def test_corrupted_files_are_named_and_the_suggested_command_repairs_them(
 
     code, printed = minrl("sweep", spec, "--offline")
     assert code == 0, printed
-    assert [row.standing for row in read_ledger(sweep)] == [TrialState.done] * 4
+    assert [row.state for row in read_ledger(sweep)] == [TrialState.done] * 4
     assert minrl("doctor") == (0, after_repair)
     assert weights.read_bytes() == whole
     for trial in (first, second):

@@ -55,21 +55,21 @@ def test_a_trial_that_does_not_run_is_stopped_at_once(sweep: Path) -> None:
 def test_a_running_trial_is_asked_to_stop(sweep: Path) -> None:
     row = trial(sweep, "grpo-seed0")
     assert stop_trial(row, "empty answers") == "grpo, seed 0 stops after its current step"
-    assert trial(sweep, "grpo-seed0").standing is TrialState.running
+    assert trial(sweep, "grpo-seed0").state is TrialState.running
     record = TrialRecord(row.path)
     status = record.status()
     assert status is not None
     record.write_status(TrialStatus(**{**vars(status), "pid": 2**22 + 1}))  # killed before it could write that down
     row = trial(sweep, "grpo-seed0")
-    assert (row.standing, row.reason) == (TrialState.stopped, "empty answers")
+    assert (row.state, row.reason) == (TrialState.stopped, "empty answers")
 
 
 def test_a_stopped_trial_can_continue(sweep: Path) -> None:
-    before = [row.standing for row in read_ledger(sweep)]
+    before = [row.state for row in read_ledger(sweep)]
     for name in ("grpo-seed0", "grpo-seed1", "grpo-seed2"):
         stop_trial(trial(sweep, name), "a mistake")
         undo_trial_stop(trial(sweep, name))
-    assert [row.standing for row in read_ledger(sweep)] == [before[0], TrialState.interrupted, TrialState.planned]
+    assert [row.state for row in read_ledger(sweep)] == [before[0], TrialState.interrupted, TrialState.planned]
     assert not trial(sweep, "grpo-seed2").path.exists()
     with pytest.raises(ConfigError, match="grpo, seed 2 was not stopped by `minrl stop`: it is planned"):
         undo_trial_stop(trial(sweep, "grpo-seed2"))

@@ -29,8 +29,8 @@ def join(tmp_path: Path) -> Join:
         yield begin
 
 
-def trial(sweep: Path, standing: TrialState = TrialState.planned, step: int = 0) -> TrialRow:
-    return TrialRow("grpo", 0, {}, "1" * 16, sweep / "grpo-seed0-11111111", standing, step, 9)
+def trial(sweep: Path, state: TrialState = TrialState.planned, step: int = 0) -> TrialRow:
+    return TrialRow("grpo", 0, {}, "1" * 16, sweep / "grpo-seed0-11111111", state, step, 9)
 
 
 def test_of_many_workers_one_gets_the_trial(tmp_path: Path, join: Join) -> None:
@@ -87,9 +87,9 @@ def test_a_failed_trial_is_free_once_for_workers_that_start_afterwards(tmp_path:
     assert later.check_availability(failed, later.read_newest()[failed.path.name]) is TrialAvailability.over
 
 
-@pytest.mark.parametrize("standing", [TrialState.done, TrialState.diverged, TrialState.stopped])
-def test_a_finished_trial_is_over(standing: TrialState, tmp_path: Path, join: Join) -> None:
-    assert join().check_availability(trial(tmp_path, standing, 9), None) is TrialAvailability.over
+@pytest.mark.parametrize("state", [TrialState.done, TrialState.diverged, TrialState.stopped])
+def test_a_finished_trial_is_over(state: TrialState, tmp_path: Path, join: Join) -> None:
+    assert join().check_availability(trial(tmp_path, state, 9), None) is TrialAvailability.over
 
 
 def test_a_trial_that_a_vanished_driver_left_running_is_not_taken_yet(tmp_path: Path, join: Join) -> None:

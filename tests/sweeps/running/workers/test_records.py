@@ -31,18 +31,18 @@ def test_a_trial_that_died_elsewhere_is_interrupted_whatever_the_clock_there_sai
     record.create(trial.config, trial.identity, {"code_hash": current_results_version()})
     ahead = time.time() + 3600
     record.write_status(TrialStatus(LifecycleState.running, 3, 80, ahead, ahead, 1, "far.away"))
-    assert read_ledger(tmp_path / "small")[0].standing is TrialState.running
+    assert read_ledger(tmp_path / "small")[0].state is TrialState.running
     record_process_death(record.path)
     (row,) = read_ledger(tmp_path / "small")
-    assert (row.standing, row.step, row.died) == (TrialState.interrupted, 3, 1)
+    assert (row.state, row.step, row.crash_count) == (TrialState.interrupted, 3, 1)
     record_process_death(record.path)  # it is not running any more
-    assert read_ledger(tmp_path / "small")[0].died == 1
+    assert read_ledger(tmp_path / "small")[0].crash_count == 1
 
 
 def test_a_failure_is_shown_also_if_the_trial_never_began(tmp_path: Path, trial: PlannedTrial) -> None:
     path = tmp_path / "small" / trial.directory
     record_trial_failure(path, 50, "its process died 4 times in a row")
     (row,) = read_ledger(tmp_path / "small")
-    assert (row.standing, row.reason, row.progress) == (TrialState.failed, "its process died 4 times in a row", "0/50")
+    assert (row.state, row.reason, row.progress) == (TrialState.failed, "its process died 4 times in a row", "0/50")
     record_trial_failure(path, 50, "something else")
     assert read_ledger(tmp_path / "small")[0].reason == "its process died 4 times in a row"

@@ -70,7 +70,7 @@ def test_two_workers_of_which_one_is_killed_end_like_an_undisturbed_sweep(
     late = start("work", spec)
     wait_until(lambda: all(row.step >= 2 for row in rows(trained_here)), killed, late)
     assert len(list_live_workers(SharedFolder(trained_here / "small"))) == 2
-    assert {row.standing for row in rows(trained_here)} == {TrialState.running}
+    assert {row.state for row in rows(trained_here)} == {TrialState.running}
     killed.kill()
     go.touch()
     printed, _ = late.communicate(timeout=TIMEOUT_S)
@@ -143,7 +143,7 @@ def test_a_worker_that_is_stopped_frees_its_trial_with_a_checkpoint(
     assert process.returncode == 128 + signal.SIGTERM, printed
     assert "2 of 2 trials left: run the same command again to resume" in printed
     begun, planned = rows(trained_here)
-    assert (begun.standing, planned.standing) == (TrialState.interrupted, TrialState.planned)
+    assert (begun.state, planned.state) == (TrialState.interrupted, TrialState.planned)
     assert begun.step < STEPS
     assert (begun.path / "checkpoints" / f"step_{begun.step}").is_dir()
     assert list_live_workers(SharedFolder(small)) == []

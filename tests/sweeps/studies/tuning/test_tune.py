@@ -29,15 +29,13 @@ def test_a_killed_search_resumes_and_its_file_runs_unchanged(
     """The first trials run with Ray, and the others in this process."""
     command, tuning = ("tune", str(write_spec()), "--seeds", "1000"), trained_here / "small_tuning"
     process, begun = start(*command), time.monotonic()
-    while not (tuning / "plan.json").exists() or all(
-        row.standing is not TrialState.done for row in read_ledger(tuning)
-    ):
+    while not (tuning / "plan.json").exists() or all(row.state is not TrialState.done for row in read_ledger(tuning)):
         assert process.poll() is None, process.communicate()[0]
         assert time.monotonic() - begun < TIMEOUT_S
         time.sleep(0.1)
     process.kill()
     process.communicate(timeout=TIMEOUT_S)
-    done = sum(row.standing is TrialState.done for row in read_ledger(tuning))
+    done = sum(row.state is TrialState.done for row in read_ledger(tuning))
     assert 1 <= done < 6
 
     code, printed = minrl(*command)

@@ -329,7 +329,7 @@ def test_small_step_does_not_reach_the_token_limits() -> None:
         "one response has a pass, whatever the bound"
     )
     found = estimate_trial_resources(config, longest_prompt=16)
-    assert found.memory.generator == 8 * 4 * 80 * shape.cache_bytes(4)
+    assert found.memory.sampler == 8 * 4 * 80 * shape.cache_bytes(4)
     assert found.memory.logits == 1000 * shape.vocab_size * LOGITS_BYTES + 4 * shape.vocab_size * shape.hidden_size
     in_rows = (4 * 80 / 272 - 1) * 4 * 4 * 64  # queries, keys, values and states of the prompt's further copies
     layer = shape.activation_bytes(4, 4) + in_rows + 4 * 64  # the states once more

@@ -119,7 +119,7 @@ def trace_and_forecast(config, prompt_length, n):
         engine = engine_of(config)
         update(engine, config, 1, prompt_length, [8])  # creates the optimizer's state
         update(engine, config, 2 * prompts, prompt_length, lengths)  # the second pass has the gradients of the first
-    traced, forecast = storages.peak / GIB, replace(estimate_trial_resources(config).memory, generator=0.0).peak / GIB
+    traced, forecast = storages.peak / GIB, replace(estimate_trial_resources(config).memory, sampler=0.0).peak / GIB
     print(f"traced {traced:.2f} GiB, forecast {forecast:.2f} GiB")
     return traced, forecast
 
