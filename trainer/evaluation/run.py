@@ -67,6 +67,8 @@ log = logging.getLogger(__name__)
 # Parameters of tasks that only phrase a question differently.
 PHRASING_PARAMS = ("instruction", "system", "chat", "take")
 
+PROBLEM_SETTINGS = ("scale", "task", "task.name", "task.params.train")
+
 AS_TRAINED = "as the trial was trained"
 
 MetricsBySubset = dict[str, dict[str, EvaluationMetrics]]
@@ -157,7 +159,9 @@ def plan_evaluation(request: EvaluationRequest) -> EvaluationPlan:
     if len(models) == 2:
         require_different_models(*models)
     overrides = resolve_episode_overrides(request.overrides, request.single_turn)
-    trials = _find_settings_trials(models)
+    if not _names_problems(request):
+        models[0] = replace(models[0], trial=_find_saving_trial(models[0]))
+    trials = _find_settings_trials(models, _names_problems(request))
     config = build_evaluation_config(overrides, trials[0], request.data, request.allowed_code)
     config = with_evaluation_sampling(config, request.k, request.temperature, request.top_p)
     require_vllm_and_compilers(replace(config, engine=EngineConfig()))  # it samples without the engine
@@ -284,18 +288,27 @@ def _sample_and_grade_model(
         raise
 
 
-def _find_settings_trials(models: Sequence[EvaluatedModel]) -> list[TrialRecord | None]:
+def _names_problems(request: EvaluationRequest) -> bool:
+    """Whether the request chooses its problems. If not, they come from a trial."""
+    keys = map(override_key, request.overrides)
+    return bool(request.data) or any(key in PROBLEM_SETTINGS or key.startswith("task.params.eval") for key in keys)
+
+
+def _find_saving_trial(model: EvaluatedModel) -> TrialRecord | None:
+    """The trial of minrl's own trainer that has saved this model."""
+    owner = model.trial or find_owning_trial(Path(model.place))
+    return owner if owner is not None and owner.config().program.command is None else None
+
+
+def _find_settings_trials(models: Sequence[EvaluatedModel], names_problems: bool) -> list[TrialRecord | None]:
     """The trial whose settings each model gets.
 
     A model's folder gets those of a multi-turn trial that has saved it, or else of the trial it is compared with. The
-    first model takes only those of a multi-turn trial, because they then also choose the problems.
+    first model's settings also choose the problems. So it takes those of a single-turn trial only if it lacks problems.
     """
-    trials = []
-    for model in models:
-        owner = model.trial or find_owning_trial(Path(model.place))
-        is_usable = owner is not None and owner.config().program.command is None
-        trials.append(owner if is_usable else None)
-    if not any(trial is not None and has_episode_rules(trial) for trial in trials):
+    trials = [_find_saving_trial(model) for model in models]
+    has_problems = names_problems or models[0].trial is not None
+    if has_problems and not any(trial is not None and has_episode_rules(trial) for trial in trials):
         return [model.trial or models[0].trial for model in models]
     return [trial or trials[0] or trials[-1] for trial in trials]
 
@@ -367,9 +380,7 @@ def _choose_response_limit(
     else:
         limit = max(1, min(map(default_response_limit, prompt_lengths, positions)))
         reason = (
-            "all that the positions leave"
-            if limit < DEFAULT_RESPONSE_LIMIT
-            else "for --max-response-length says nothing"
+            "all that the positions leave" if limit < DEFAULT_RESPONSE_LIMIT else "the default of --max-response-length"
         )
     return limit, reason
 

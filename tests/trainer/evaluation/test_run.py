@@ -84,6 +84,18 @@ def test_a_trial_brings_its_task_and_length_and_settings_resume_top(trial: Path)
     assert other.config.task.name == "arithmetic"
 
 
+@pytest.mark.parametrize("folder", ["policy", "policies/averaged", "policies/step_2"])
+def test_saved_weights_get_the_task_of_their_trial_unless_problems_are_named(trial, folder, policies, prepared):
+    weights = str(shutil.copytree(policies(200, 5), trial / folder, dirs_exist_ok=True))
+    own = plan_evaluation(EvaluationRequest(str(trial)))
+    for request in (EvaluationRequest(weights), EvaluationRequest(str(policies(200, 0)), against=weights)):
+        planned = plan_evaluation(request)
+        assert (planned.problems, planned.limit) == (own.problems, 7)
+    on_data = plan_evaluation(EvaluationRequest(weights, data=[str(prepared("d", range(8, 12)))]))
+    assert (len(on_data.problems), on_data.limit) == (4, 200 - FRAME)
+    assert plan_evaluation(EvaluationRequest(weights, ["task=arithmetic"])).config.task.name == "arithmetic"
+
+
 def test_a_trial_is_evaluated_where_its_training_set_is_gone(trial: Path) -> None:
     shutil.rmtree(TrialRecord(trial).config().task.params["train"])
     assert len(plan_evaluation(EvaluationRequest(str(trial))).problems) == 6
