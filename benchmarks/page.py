@@ -41,7 +41,6 @@ CASE_LABELS = {  # of the cases, on the page and in its figure
     "smollm2": "SmolLM2 4 x 4",
     "essays": "SmolLM2, long, no KL",
 }
-PHASES = ("sampling", "scoring", "updating", "verifying")
 
 
 @dataclass(frozen=True)
@@ -145,7 +144,7 @@ def format_markdown_table(head: Sequence[str], lines: Sequence[Sequence[Cell]]) 
 
 
 def _format_trl_section(results: MeasuredResults) -> list[str]:
-    ratio_lines, phase_lines, notes = [], [], []
+    ratio_lines, notes = [], []
     for part, (case, _) in TRL_CASES.items():
         note = results.told(part)
         sides = [side for row_case, side in results.pairs("against_trl") if row_case == case]
@@ -153,15 +152,6 @@ def _format_trl_section(results: MeasuredResults) -> list[str]:
             notes.append(f"{CASE_LABELS[case]}: {note[0].lower()}{note[1:]}")
         for side in [side for side in sides if side != "TRL"]:
             ratio_lines.append([CASE_LABELS[case], side, *_format_trl_comparison(results, case, side)])
-        for side in sides:
-            seconds = [results.of("against_trl", case, side, phase) for phase in PHASES]
-            phase_lines.append(
-                [
-                    CASE_LABELS[case],
-                    side,
-                    *(f"{median(by_round.values()):.3f}" if by_round else "-" for by_round in seconds),
-                ]
-            )
         if loss := results.of("against_trl", case, "grpo", "loss against TRL's"):
             norm = results.of("against_trl", case, "grpo", "first gradient's norm against TRL's")
             notes.append(
@@ -176,8 +166,7 @@ def _format_trl_section(results: MeasuredResults) -> list[str]:
     works = format_markdown_table(
         ["Work", "Model and step"], [[CASE_LABELS[case], work] for case, work in TRL_CASES.values()]
     )
-    phases = format_markdown_table(["Work", "Program", *PHASES], phase_lines)
-    return [note, works, format_markdown_table(ratio_head, ratio_lines), "Processor seconds by phase:", phases, *notes]
+    return [note, works, format_markdown_table(ratio_head, ratio_lines), *notes]
 
 
 def _format_trl_comparison(results: MeasuredResults, case: str, side: str) -> list[str]:

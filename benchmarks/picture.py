@@ -10,7 +10,7 @@ from statistics import median
 
 import pandas as pd
 
-from benchmarks.page import CASE_LABELS, PHASES, TRL_CASES, MeasuredResults, read_measured_results
+from benchmarks.page import CASE_LABELS, TRL_CASES, MeasuredResults, read_measured_results
 from benchmarks.results import CPU_TIME, median_and_range, ratios_per_round
 from minrl.analysis.figures.canvas import Drawing, make_subplot_grid
 from minrl.analysis.figures.files import find_browser, write_drawings
@@ -18,6 +18,7 @@ from minrl.analysis.figures.grid import SubplotGrid, make_bar_trace, make_scatte
 from minrl.analysis.figures.style import BLUE, GREEN, GREY, TEXT_COLOUR, VERMILLION
 
 COLOURS = {"sampling": BLUE, "scoring": GREEN, "updating": VERMILLION, "verifying": GREY}
+PHASES = ("sampling", "scoring", "updating", "verifying")
 CAPTION = (
     "Left: processor time of TRL's step divided by minrl's: the median, with the lowest and highest round. "
     "Right: the phases of a GRPO step, as a share of TRL's whole step."

@@ -26,8 +26,7 @@ from minrl.sweeps.file.spec import SPECS_DIR, load_spec
 
 Archive = tuple[pd.DataFrame, pd.DataFrame]
 PLAN = ROOT / "benchmarks" / "length_bias"
-FINDINGS = (ROOT / "docs" / "studies" / "findings.md").read_text()
-METHODS = (ROOT / "benchmarks" / "studies" / "all_wrong.md").read_text()
+PAGE = (ROOT / "benchmarks" / "studies" / "all_wrong.md").read_text()
 
 
 @pytest.fixture(scope="module")
@@ -79,18 +78,16 @@ def test_minrl_and_pandas_agree_on_the_planned_tests(archive: Archive) -> None:
 
 def test_the_pages_have_the_numbers_of_the_archive(archive: Archive) -> None:
     _, metrics = archive
-    assert all_wrong.format_effects_table(metrics) in FINDINGS
-    assert all_wrong.format_variants_table(metrics) in METHODS
+    assert all_wrong.format_effects_table(metrics) in PAGE
+    assert all_wrong.format_variants_table(metrics) in PAGE
     total, rest = (
         all_wrong_effect(last_quarter_means(metrics, ACCURACY), average) for average in ("per_response", "token_mean")
     )
-    assert f"{all_wrong.format_points(rest - total).removeprefix('+')} points more" in FINDINGS
-    assert (
-        "{:.0%} of their cost ({:.0%} to {:.0%})".format(*ratio_with_fieller_interval(total - rest, total)) in FINDINGS
-    )
+    assert f"{all_wrong.format_points(rest - total).removeprefix('+')} points more" in PAGE
+    assert "{:.0%} of their cost ({:.0%} to {:.0%})".format(*ratio_with_fieller_interval(total - rest, total)) in PAGE
     steps = all_wrong.steps_to_equal_tokens(metrics, [*all_wrong.LOSS_AGGREGATIONS])
-    assert f"at step {steps.min():.0f} to {steps.max():.0f} of" in FINDINGS
-    assert f"`keep` for {steps.mean():.0f} on average" in METHODS
+    assert f"at step {steps.min():.0f} to {steps.max():.0f} of" in PAGE
+    assert f"`keep` for {steps.mean():.0f} on average" in PAGE
 
 
 def test_minrl_pandas_and_the_pages_agree_on_smollm2() -> None:
@@ -113,15 +110,15 @@ def test_minrl_pandas_and_the_pages_agree_on_smollm2() -> None:
         assert (found.effect, found.low, found.high) == pytest.approx(
             mean_with_t_interval(all_wrong_effect(values[endpoint], average))
         )
-    assert all_wrong.format_effects_table(metrics, all_wrong.ACCURACY_OF_8) in FINDINGS
-    assert all_wrong.format_ratio(all_wrong.aggregation_interaction(length)) in FINDINGS
-    assert all_wrong.format_points(all_wrong.aggregation_interaction(accuracy)) in FINDINGS
-    assert all_wrong.format_smollm2_table(metrics) in METHODS
-    assert all_wrong.format_predictions_table(metrics) in METHODS
+    assert all_wrong.format_effects_table(metrics, all_wrong.ACCURACY_OF_8) in PAGE
+    assert all_wrong.format_ratio(all_wrong.aggregation_interaction(length)) in PAGE
+    assert all_wrong.format_points(all_wrong.aggregation_interaction(accuracy)) in PAGE
+    assert all_wrong.format_smollm2_table(metrics) in PAGE
+    assert all_wrong.format_predictions_table(metrics) in PAGE
 
 
 def test_the_commands_for_equal_trained_tokens_print_the_table_below_them(minrl) -> None:
-    block, below = METHODS.partition("with all-wrong groups minus without them:")[2].split("```")[1:3]
+    block, below = PAGE.partition("with all-wrong groups minus without them:")[2].split("```")[1:3]
     commands = [line.split()[1:] for line in block.replace("\\\n", " ").splitlines() if line.startswith("minrl")]
     for (command, archive, *options), average in zip(commands, ("token mean", "per response"), strict=True):
         [row] = [line for line in below.splitlines() if line.startswith(f"| {average} |")]
@@ -135,7 +132,7 @@ def test_the_page_counts_the_seeds_on_which_both_sweeps_begin_alike() -> None:
     metrics = all_wrong.read_smollm2_metrics()
     first = metrics[(metrics["step"] == 1) & metrics["key"].isin([LENGTH, "reward/accuracy"])]
     is_equal = first.groupby(["key", "seed"], observed=True)["value"].nunique().groupby("seed").max() == 1
-    assert f"equal for {is_equal.sum()} of the {len(is_equal)} seeds" in METHODS
+    assert f"equal for {is_equal.sum()} of the {len(is_equal)} seeds" in PAGE
 
 
 @pytest.fixture(scope="module")
@@ -152,12 +149,12 @@ def test_minrl_pandas_and_the_pages_agree_on_the_remedies(remedies) -> None:
         assert (found.effect, *found.interval) == pytest.approx(
             mean_with_t_interval(all_wrong.gain_at_equal_tokens(metrics, variant))
         )
-    assert all_wrong.format_remedies_table(metrics) in FINDINGS
+    assert all_wrong.format_remedies_table(metrics) in PAGE
     last = last_quarter_means(metrics, all_wrong.ACCURACY_OF_8)
     leads = [all_wrong.format_points(last[name] - last["drop"]).removeprefix("+") for name in ("replay", "curriculum")]
-    assert "replay leads by {} points and the curriculum by {}".format(*leads) in FINDINGS
-    assert all_wrong.format_costs_table(runs, metrics) in METHODS
-    assert all_wrong.format_tuning_table(*all_wrong.read_runs_and_metrics(all_wrong.TUNING)) in METHODS
+    assert "replay leads by {} points and the curriculum by {}".format(*leads) in PAGE
+    assert all_wrong.format_costs_table(runs, metrics) in PAGE
+    assert all_wrong.format_tuning_table(*all_wrong.read_runs_and_metrics(all_wrong.TUNING)) in PAGE
 
 
 def test_only_a_comparison_at_steps_has_remarks_on_unequal_steps(remedies) -> None:

@@ -1,4 +1,4 @@
-"""The tables of docs/studies/findings.md on the paper's statements, from the included runs."""
+"""The manual's tables on the paper's statements and on all-wrong groups, from the included runs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Draws docs/figures/readme.png, the study of all-wrong groups: `PYTHONPATH=. python docs/figures/readme.py`.
+"""Draws docs/figures/all_wrong.png, the study of all-wrong groups: `PYTHONPATH=. python docs/figures/all_wrong.py`.
 
 Needs Chrome or Chromium, as all pictures do.
 """
