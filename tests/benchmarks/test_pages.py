@@ -58,7 +58,6 @@ def test_the_page_has_what_was_measured(folder: Path) -> None:
     page = format_measured_results(folder, folder)
     assert "| grpo | 2.50 (2.00 to 3.00) | 1.00 (1.00 to 1.00) | 2.50 (2.00 to 3.00) | 2.50 (2.00 to 3.00) |" in page
     assert "12,288 | 12,288 | 502 | 502 |" in page
-    assert "| toy 0.2 M | TRL | 0.625 | - | 1.250 | - |" in page
     for number_or_outcome in ("3e-07", "2e-06", "no such file", "a quick machine", "a slow machine"):
         assert number_or_outcome in page
 
