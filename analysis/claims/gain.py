@@ -19,14 +19,14 @@ from minrl.analysis.statistics.means import MeanEstimate, as_float
 def describe_gain(verdicts: Sequence[ClaimVerdict]) -> str:
     """Sentences on the tests of the gain; "" if the claims rest on none."""
     findings = next((verdict.gain for verdict in verdicts), ())
-    sentences = [describe_lead(finding) for finding in findings]
+    sentences = [describe_lead(finding, findings[:index]) for index, finding in enumerate(findings)]
     if len(findings) == 1 and findings[0].status is ClaimStatus.supported:
         sentences.append("No control shows that the rewards cause this gain.")
     return " ".join(sentences)
 
 
-def describe_lead(finding: ClaimFinding) -> str:
-    """A sentence on a test that one role is above another."""
+def describe_lead(finding: ClaimFinding, earlier: Sequence[ClaimFinding] = ()) -> str:
+    """A sentence on a test that one role is above another. It does not repeat what the `earlier` tests measured."""
     test = finding.request
     of, against = test.of[0], _name_baseline(test.against[0])
     if finding.measured is None:
@@ -41,7 +41,10 @@ def describe_lead(finding: ClaimFinding) -> str:
     if finding.status is ClaimStatus.undecided and finding.interval[0] > 0:
         notes.append(f"this depends on {finding.measured.estimate.doubt(MeanEstimate.p_value_above) or 'few runs'}")
     suffix = f" ({'; '.join(notes)})" if notes else ""
-    return f"{of} {relation} {against}: {size} in {test.endpoint_words}{_format_step(finding)}{suffix}."
+    endpoint = _format_endpoint_and_step(finding)
+    if any(other.measured is not None and _format_endpoint_and_step(other) == endpoint for other in earlier):
+        endpoint = ""
+    return f"{of} {relation} {against}: {size}{endpoint}{suffix}."
 
 
 def list_share_sentences(verdict: ClaimVerdict) -> list[str]:
@@ -76,6 +79,10 @@ def find_compared_step(finding: ClaimFinding) -> int | None:
     if finding.request.compared_at is not XAxis.step:
         return None
     return finding.pairs.until or (lengths.pop() if len(lengths) == 1 else None)
+
+
+def _format_endpoint_and_step(finding: ClaimFinding) -> str:
+    return f" in {finding.request.endpoint_words}{_format_step(finding)}"
 
 
 def _format_step(finding: ClaimFinding) -> str:

@@ -253,7 +253,7 @@ def _describe_evidence(test: AblationTest) -> str:
     if finding.measured is None:
         return f"not tested ({finding.pairs.missing})"
     if finding.share is not None:
-        return f"{describe_share(finding)}, in {request.endpoint_words}"
+        return f"in {request.endpoint_words}, {describe_share(finding)}"
     text = f"{request.pair} is {brief.format_finding_effect(finding)} points of {request.endpoint_words}"
     low, high = finding.interval
     outcome = _decide_outcome(test)

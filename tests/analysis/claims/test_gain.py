@@ -38,7 +38,9 @@ def plant_gains(planted, options=None, **gains):
 def test_the_gain_comes_first_and_verdicts_need_it(planted, gains, status, words, tmp_path):
     verdicts = evaluate_claims([plant_gains(planted, **gains)], STATEMENTS, only=[1, 3])
     assert [verdict.status for verdict in verdicts] == [status] * 2
-    assert words in render_verdict_overview(verdicts, 100).plain.splitlines()[0]
+    first_line = render_verdict_overview(verdicts, 100).plain.splitlines()[0]
+    assert words in first_line
+    assert first_line.count("held-out accuracy at step") == 1
     for page in write_verdict_files(verdicts, "title", tmp_path)[:2]:
         assert words in page.read_text()
 
