@@ -271,9 +271,8 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as name:
         for module, mutants in groupby(sample, lambda mutant: mutant.module):
             start = time.process_time()
-            if run_module_tests(
-                module, Path(name)
-            ):  # here, so that forks find torch, other libraries and presets loaded
+            # The tests run in this process first, so that forks find torch, other libraries and presets loaded.
+            if run_module_tests(module, Path(name)):
                 sys.exit(f"without any change a test of {module} fails: python -m pytest {' '.join(TESTS[module])}")
             limit = 5 + 2 * (time.process_time() - start)
             unload_project_modules()

@@ -20,14 +20,12 @@ from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.rollout import Problem, Verdict
 
-CONSTANT, EOS_WEIGHT = (
-    1.0,
-    -1000.0,
-)  # for `suppress_eos_token`; a token with a logit of -40 is sampled once in e^40 tokens
+# For `suppress_eos_token`. A token with a logit of -40 is sampled once in e^40 tokens.
+CONSTANT = 1.0
+EOS_WEIGHT = -1000.0
 SMALL_MODEL = ModelConfig(max_positions=256)  # the built-in toy model, 0.2 M parameters
-MEDIUM_MODEL = ModelConfig(
-    hidden_size=256, intermediate_size=1024, num_layers=4, num_heads=8, max_positions=256
-)  # 4.2 M
+# 4.2 M parameters
+MEDIUM_MODEL = ModelConfig(hidden_size=256, intermediate_size=1024, num_layers=4, num_heads=8, max_positions=256)
 LONG_MODEL = replace(MEDIUM_MODEL, max_positions=512)
 LONG_WORK = 8, 256  # prompts, and tokens of a response
 

@@ -35,9 +35,8 @@ def prepare_undisturbed_run(folder: Path, command: Sequence[str]) -> Undisturbed
     for sweep in first.runs.glob("[!.]*/"):
         if sweep.name != ARTIFACTS:
             shutil.rmtree(sweep)
-    shutil.rmtree(
-        first.runs / ".bases" / BASE_RESPONSES_DIR, ignore_errors=True
-    )  # so that rounds are disturbed while they ask, too
+    # Without these responses, rounds are also disturbed while they evaluate the base model.
+    shutil.rmtree(first.runs / ".bases" / BASE_RESPONSES_DIR, ignore_errors=True)
     reference.prepare(first.runs)
     duration_s = _time_undisturbed_run(reference)
     return UndisturbedRun(first.runs, reference.numbers(), duration_s)

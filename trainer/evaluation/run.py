@@ -159,9 +159,10 @@ def plan_evaluation(request: EvaluationRequest) -> EvaluationPlan:
     if len(models) == 2:
         require_different_models(*models)
     overrides = resolve_episode_overrides(request.overrides, request.single_turn)
-    if not _names_problems(request):
+    names_problems = _names_problems(request)
+    if not names_problems:
         models[0] = replace(models[0], trial=_find_saving_trial(models[0]))
-    trials = _find_settings_trials(models, _names_problems(request))
+    trials = _find_settings_trials(models, names_problems)
     config = build_evaluation_config(overrides, trials[0], request.data, request.allowed_code)
     config = with_evaluation_sampling(config, request.k, request.temperature, request.top_p)
     require_vllm_and_compilers(replace(config, engine=EngineConfig()))  # it samples without the engine

@@ -190,16 +190,11 @@ def estimate_memory(
     compute = 2 if bf16 else 4
     residual = 4 if lora_rank else width  # with adapters, all engines have float32 states between the layers
     layer_bytes = shape.activation_bytes(compute, residual, lora_rank)
-    if _shares_prompts(config):  # attention copies prompts to each response, but also stores its result without copies
-        per_prompt = _responses_per_prompt_copy(config, config.rollout.n, prompt_tokens)
-        response = config.rollout.max_response_length
-        duplication = per_prompt * (prompt_tokens + response) / (prompt_tokens + per_prompt * response)
-        layer_bytes += (duplication - 1) * shape.attention_bytes(compute) + compute * shape.attention_width
-    elif config.algorithm.objective is not Objective.dpo:  # a GPU without flash-attn also stores that result twice
-        layer_bytes += compute * shape.attention_width
+    layer_bytes += _attention_copy_bytes(config, shape, prompt_tokens, compute)
     recomputed = count_recomputed_layers(engine, shape)
     layers = max(1, shape.num_layers - recomputed)
     stored = recomputed * shape.hidden_size * residual
+    last_norm_bytes = 8 * shape.hidden_size
     update, scored = _largest_micro_batches(config, shape, prompt_tokens)
     logit_bytes = shape.vocab_size * LOGITS_BYTES
     cast = 0 if lora_rank or sharded else parameters
@@ -210,12 +205,11 @@ def estimate_memory(
         reference=0.0 if lora_rank else parameters * width,  # with adapters, the reference is the policy without them
         copy=_sampler_weight_bytes(config, parameters, device, bf16),
         gradients=gradients,
-        activations=update.tokens
-        * (layers * layer_bytes + stored + 8 * shape.hidden_size),  # the last norm is in no layer
+        activations=update.tokens * (layers * layer_bytes + stored + last_norm_bytes),
         logits=update.predicted * logit_bytes + (0 if lora_rank else shape.head_parameters * width),
         casts=2.0 * cast if bf16 else 0.0,
-        scoring=scored.tokens * layer_bytes
-        + scored.predicted * logit_bytes,  # a layer's values are freed after the next layer
+        # In scoring, a layer's values are freed after the next layer.
+        scoring=scored.tokens * layer_bytes + scored.predicted * logit_bytes,
         sampler=_sampler_bytes(config, shape, parameters, device, bf16, prompt_tokens),
         host=host,
         process=0.0 if config.resources.gpus else process_gib * GIB,
@@ -226,6 +220,19 @@ def estimate_memory(
         others=_count_frozen_model_params(config) * compute,
         backward=update.tokens * 2 * compute * shape.intermediate_size,
     )
+
+
+def _attention_copy_bytes(config: TrialConfig, shape: DecoderShape, prompt_tokens: int, value_bytes: int) -> float:
+    """What attention stores twice, for one token in one layer."""
+    result_bytes = value_bytes * shape.attention_width
+    if _shares_prompts(config):  # attention copies prompts to each response, but also stores its result without copies
+        per_prompt = _responses_per_prompt_copy(config, config.rollout.n, prompt_tokens)
+        response = config.rollout.max_response_length
+        duplication = per_prompt * (prompt_tokens + response) / (prompt_tokens + per_prompt * response)
+        return (duplication - 1) * shape.attention_bytes(value_bytes) + result_bytes
+    if config.algorithm.objective is Objective.dpo:
+        return 0.0
+    return result_bytes  # a GPU without flash-attn also stores that result twice
 
 
 def _count_frozen_model_params(config: TrialConfig) -> int:
