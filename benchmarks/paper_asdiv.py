@@ -30,7 +30,8 @@ from benchmarks.all_wrong import (
 )
 
 ARCHIVE = MEASURED / "paper_asdiv_partial.zip"
-GREEDY = MEASURED / "paper_asdiv_greedy.csv"  # 1 or 0 for each problem; a column for the base model and for each seed
+# 1 or 0 for each problem, with a column for the base model and for each seed.
+GREEDY = MEASURED / "paper_asdiv" / "greedy.csv"
 ACCURACY = "averaged/all/average_at_4"
 PASS_AT_4 = "averaged/all/pass_at_4"
 BASE_RESPONSES = 200 * 4
