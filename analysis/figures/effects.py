@@ -72,7 +72,6 @@ _MAX_CHANGE_NAME_LENGTH = 50  # letters; a longer list of settings is left out o
 _ENDPOINTS = {ACCURACY_PANEL.key: "accuracy_late"}
 _FILTER_SETTINGS = ("algorithm.keep_all_*", "algorithm.random_removal")
 _BASELINE_SETTINGS = ("algorithm.baseline",)
-_CONTROL = "Control"
 # The settings in which the presets of a known effect differ. The runs' variant may have further settings.
 CHANGED_SETTINGS = {
     "Filter": _FILTER_SETTINGS,
@@ -81,7 +80,7 @@ CHANGED_SETTINGS = {
     "Sign": ("algorithm.sign",),
     "Ratio": ("algorithm.ratio",),
     "Clip": ("algorithm.clip_ratio_*",),
-    _CONTROL: ("algorithm.advantage", "algorithm.normalize", *_BASELINE_SETTINGS),
+    "Control": ("algorithm.advantage", "algorithm.normalize", *_BASELINE_SETTINGS),
     "Factorial: both filters": _FILTER_SETTINGS,
     "Factorial: filter, baseline": (*_FILTER_SETTINGS, *_BASELINE_SETTINGS),
 }
@@ -136,7 +135,7 @@ KNOWN_EFFECTS = (
     _make_pair_contrast("Ratio", "RAFT++ without clip - RAFT", "raftpp_no_clip", "raft"),
     _make_pair_contrast("Clip", "RAFT++ - without clip", "raftpp", "raftpp_no_clip"),
     _make_pair_contrast("Clip", "clip-higher - RAFT++", "raftpp_clip_higher", "raftpp"),
-    _make_pair_contrast(_CONTROL, "shuffled rewards - GRPO", "shuffled_rewards", "grpo"),
+    _make_pair_contrast("Control", "shuffled rewards - GRPO", "shuffled_rewards", "grpo"),
     *_make_factorial_contrasts(
         "Factorial: both filters",
         ("all wrong", "all correct"),
@@ -163,7 +162,7 @@ KNOWN_EFFECTS = (
 def _find_effect_contrasts(runs: Runs) -> list[EffectContrast]:
     """The known effects whose presets are all present, then all other pairs of variants that differ in one part.
 
-    A control is compared only with its own method. The weights use the labels of the runs.
+    The weights use the labels of the runs.
     """
     settings = select_studied_settings(runs)
     labels = find_preset_labels(runs, [preset for effect in KNOWN_EFFECTS for preset in effect.weights])
@@ -176,10 +175,8 @@ def _find_effect_contrasts(runs: Runs) -> list[EffectContrast]:
             if all(any(fnmatchcase(key, pattern) for pattern in CHANGED_SETTINGS[effect.switch]) for key in keys):
                 present.append(replace(effect, weights=weights))
     covered = [set(effect.weights) for effect in present]
-    controls = {effect.treated for effect in present if effect.switch == _CONTROL}
     for pair in list_ablation_pairs(runs):
-        variants = {pair.of, pair.against}
-        if variants not in covered and variants.isdisjoint(controls):
+        if {pair.of, pair.against} not in covered:
             present.append(
                 EffectContrast(pair.change, f"{pair.of} - {pair.against}", {pair.of: 1.0, pair.against: -1.0})
             )

@@ -26,6 +26,8 @@ from minrl.trainer.config import default_settings
 
 MAX_FULLY_PAIRED = 12  # with more variants, not all pairs are compared, because their number grows quadratically
 MAX_NAMED_SETTINGS = 4  # settings named in the message that there is no switch
+_CONTROL_ADVANTAGE = "trainer.algorithm.methods.shuffled_rewards:advantages"
+_CONTROL_IMPLIED_SETTINGS = {"algorithm.baseline": "group_mean", "algorithm.normalize": "group_std"}
 
 
 @dataclass(frozen=True)
@@ -102,8 +104,22 @@ def list_ablation_pairs(runs: Runs) -> list[AblationPair]:
     return list(runs.cached(list_ablation_pairs, lambda: _find_ablation_pairs(runs)))
 
 
+def _select_paired_settings(runs: Runs) -> pd.DataFrame:
+    """The settings by which variants are paired.
+
+    The control with shuffled rewards computes GRPO's advantages in its own function. Its stored settings would put it
+    one part away from Reinforce, so it gets GRPO's here.
+    """
+    table = drop_tuned_settings(select_studied_settings(runs), runs).copy()
+    if {"algorithm.advantage", *_CONTROL_IMPLIED_SETTINGS} <= set(table.index):
+        controls = [variant for variant in table.columns if table[variant]["algorithm.advantage"] == _CONTROL_ADVANTAGE]
+        for key, value in _CONTROL_IMPLIED_SETTINGS.items():
+            table.loc[key, controls] = value
+    return table
+
+
 def _find_ablation_pairs(runs: Runs) -> list[AblationPair]:
-    table = drop_tuned_settings(select_studied_settings(runs), runs)
+    table = _select_paired_settings(runs)
     variants = list(map(str, table))
     settings = dict(zip(map(str, table.index), table.to_numpy(dtype=object).tolist(), strict=True))
     parts = _group_covarying_settings(settings)
@@ -176,7 +192,7 @@ def _value_sort_key(value: str) -> tuple[float, str]:
 
 def explain_no_ablation_pair(runs: Runs) -> str | None:
     """One line about why `list_ablation_pairs` finds nothing; None if it finds a pair."""
-    settings = drop_tuned_settings(select_studied_settings(runs), runs)
+    settings = _select_paired_settings(runs)
     if settings.shape[1] < 2:
         return f"it takes two variants, and all runs are of {settings.columns[0]}"
     if list_ablation_pairs(runs):

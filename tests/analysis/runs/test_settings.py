@@ -16,6 +16,7 @@ from minrl.analysis.runs.settings import (
     list_differing_settings,
     select_studied_settings,
 )
+from minrl.trainer.config.compose import compose
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted
@@ -43,6 +44,19 @@ def test_ablation_pair_has_the_default_value_as_baseline(three: Runs) -> None:
         AblationPair(NORMALIZE, of="std", against="plain", value="group_std", usual="none"),
     ]
     assert explain_no_ablation_pair(three) is None
+
+
+@pytest.mark.parametrize(("is_control", "partner"), [(True, "grpo"), (False, "reinforce")])
+def test_the_control_is_paired_with_the_method_whose_advantages_it_shuffles(planted, is_control, partner) -> None:
+    advantage = compose(["algorithm=shuffled_rewards"]).algorithm.advantage if is_control else "mine:advantages"
+    runs = planted({"reinforce": {}, "grpo": {}, "custom": {}}, [0])
+    settings = {
+        "algorithm.baseline": ["none", "group_mean", "none"],
+        NORMALIZE: ["none", "group_std", "none"],
+        "algorithm.advantage": [None, None, advantage],
+    }
+    pairs = list_ablation_pairs(Runs("s", runs.runs.assign(**settings), runs.metrics, (), runs.points))
+    assert [(pair.of, pair.against) for pair in pairs] == [("grpo", "reinforce"), ("custom", partner)]
 
 
 def test_differing_settings_are_listed_with_both_values(three: Runs) -> None:
