@@ -112,9 +112,10 @@ def _select_paired_settings(runs: Runs) -> pd.DataFrame:
     """
     table = drop_tuned_settings(select_studied_settings(runs), runs).copy()
     if {"algorithm.advantage", *_CONTROL_IMPLIED_SETTINGS} <= set(table.index):
-        controls = [variant for variant in table.columns if table[variant]["algorithm.advantage"] == _CONTROL_ADVANTAGE]
-        for key, value in _CONTROL_IMPLIED_SETTINGS.items():
-            table.loc[key, controls] = value
+        for variant in table.columns:
+            if table.loc["algorithm.advantage", variant] == _CONTROL_ADVANTAGE:
+                for key, value in _CONTROL_IMPLIED_SETTINGS.items():
+                    table.loc[key, variant] = value
     return table
 
 

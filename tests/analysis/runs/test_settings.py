@@ -55,8 +55,10 @@ def test_the_control_is_paired_with_the_method_whose_advantages_it_shuffles(plan
         NORMALIZE: ["none", "group_std", "none"],
         "algorithm.advantage": [None, None, advantage],
     }
-    pairs = list_ablation_pairs(Runs("s", runs.runs.assign(**settings), runs.metrics, (), runs.points))
+    runs = Runs("s", runs.runs.assign(**settings), runs.metrics, (), runs.points)
+    pairs = list_ablation_pairs(runs)
     assert [(pair.of, pair.against) for pair in pairs] == [("grpo", "reinforce"), ("custom", partner)]
+    assert list_ablation_pairs(runs.select(["custom"])) == []
 
 
 def test_differing_settings_are_listed_with_both_values(three: Runs) -> None:
