@@ -96,7 +96,9 @@ def test_runs_that_were_made_twice_count_once(lossy: str, losing: type[Losing], 
     # One that comes to light when all has ended: the server was still at work on the first request.
     tags = {key: run.data.tags[key] for key in (keys.TAG_KIND, keys.TAG_SWEEP, keys.TAG_TRIAL_ID, keys.TAG_RECORD)}
     client.create_run(experiment, tags=tags)
-    client.create_run(experiment, tags={keys.TAG_KIND: "sweep", keys.TAG_SWEEP: "demo"})
+    parent_tags = client.get_run(parent).data.tags
+    identity = {key: parent_tags[key] for key in (keys.TAG_KIND, keys.TAG_SWEEP, keys.TAG_SWEEP_ID)}
+    client.create_run(experiment, tags=identity)
     tracking = MlflowTarget(losing.behind, parent)
     assert [each.twins for each in find_unsynced_data(tracking, "demo", [record], thorough=False)] == [1]
     assert ensure_sweep_run(losing.behind, "demo", PLAN) == parent
