@@ -23,13 +23,14 @@ from benchmarks.all_wrong import (
     KL,
     LENGTH,
     MEASURED,
+    ROOT,
     format_markdown_table,
     format_points,
     last_quarter_means,
     read_runs_and_metrics,
 )
 
-ARCHIVE = MEASURED / "paper_asdiv_partial.zip"
+ARCHIVE = ROOT / "analysis" / "shipped" / "paper_asdiv.zip"
 # 1 or 0 for each problem, with a column for the base model and for each seed.
 GREEDY = MEASURED / "paper_asdiv" / "greedy.csv"
 ACCURACY = "averaged/all/average_at_4"

@@ -3,13 +3,11 @@
 Needs Chrome or Chromium, as all pictures do.
 """
 
-import io
 from pathlib import Path
 
 import numpy as np
-import PIL.Image
 import plotly.graph_objects as go
-from layout import GRID, lay_out
+from layout import GRID, lay_out, save_figure
 from plotly.subplots import make_subplots
 
 from benchmarks.all_wrong import (
@@ -21,7 +19,6 @@ from benchmarks.all_wrong import (
     last_quarter_means,
     read_runs_and_metrics,
 )
-from minrl.analysis.figures.images import ImageRequest, render_images
 
 ROWS = {
     "constant": "<b>constant</b><br>over a fixed length",
@@ -65,6 +62,4 @@ def figure() -> go.Figure:
 
 
 if __name__ == "__main__":
-    [png] = render_images([ImageRequest(figure().to_dict(), "png", 1.6)])
-    picture = PIL.Image.open(io.BytesIO(png)).convert("RGB")
-    picture.quantize(128, PIL.Image.Quantize.FASTOCTREE).save(Path(__file__).with_suffix(".png"), optimize=True)
+    save_figure(figure(), Path(__file__).with_suffix(".png"))

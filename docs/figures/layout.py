@@ -1,6 +1,12 @@
 """The common look of the manual's own figures."""
 
+import io
+from pathlib import Path
+
+import PIL.Image
 import plotly.graph_objects as go
+
+from minrl.analysis.figures.images import ImageRequest, render_images
 
 GRID = "#E6E6E6"
 
@@ -18,3 +24,10 @@ def lay_out(figure: go.Figure, title: str, height: int, margins: dict[str, int])
         height=height,
         margin={"r": 10, "t": 45, **margins},
     )
+
+
+def save_figure(figure: go.Figure, file: Path) -> None:
+    """Writes a PNG with few colours, which keeps it small. Needs Chrome or Chromium."""
+    [png] = render_images([ImageRequest(figure.to_dict(), "png", 1.6)])
+    picture = PIL.Image.open(io.BytesIO(png)).convert("RGB")
+    picture.quantize(128, PIL.Image.Quantize.FASTOCTREE).save(file, optimize=True)

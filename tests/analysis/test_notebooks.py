@@ -27,9 +27,9 @@ pytestmark = pytest.mark.long
 
 FOLDER = Path(__file__).parents[2] / "analysis" / "notebooks"
 ANSWERS = {
-    "01_positive_only": "On the toy task, training on correct samples alone is enough",
-    "02_filtering": "On the toy task, dropping all-wrong groups raises",
-    "03_normalization": "On the toy task, dividing by the standard deviation makes no relevant difference",
+    "01_positive_only": "In these runs, training on correct samples alone gives more than 75%",
+    "02_filtering": "In these runs, dropping all-wrong groups gives more than 50%",
+    "03_normalization": "In these runs, it is unclear whether filtering without any normalization gives 90%",
 }
 NAMES = [*ANSWERS, "04_clipping", "05_claims"]
 PLOTLY = "application/vnd.plotly.v1+json"
@@ -51,17 +51,17 @@ def _choose_sweep(source: str, sweep: str, runs_dir: Path | None = None) -> str:
 
 
 @pytest.fixture(scope="module")
-def recipe() -> Study:
-    return minrl.api.opening.open_study("recipe.zip")
+def asdiv() -> Study:
+    return minrl.api.opening.open_study("paper_asdiv.zip")
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_a_notebook_runs_on_the_shipped_runs_and_is_kept_with_its_pictures(
-    name: str, shipped: Study, recipe: Study, monkeypatch: pytest.MonkeyPatch
+    name: str, shipped: Study, asdiv: Study, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     opened: list[object] = []
-    source = "recipe.zip" if name in ANSWERS else "shipped"
-    study = shipped if source == "shipped" else recipe
+    source = "paper_asdiv.zip" if name in ANSWERS else "shipped"
+    study = shipped if source == "shipped" else asdiv
     monkeypatch.setattr(minrl.api.opening, "open_study", lambda *given: opened.append(given) or study)
     notebook, names = nbformat.read(FOLDER / f"{name}.ipynb", as_version=4), dict[str, Any]()
     for cell in (cell for cell in notebook.cells if cell.cell_type == "code"):

@@ -16,9 +16,16 @@ HARD = BUILT_IN_ARCHIVES_DIR / "hard_word_problems.zip"
 NEW_SEEDS = MEASURED_DIR / "hard_word_problems_confirm.zip"
 
 
-@pytest.mark.parametrize("archive", [HARD, MEASURED_DIR / "hard_word_problems_responses.zip"])
-def test_the_hard_study_has_each_planned_trial_once_on_one_base_model(archive):
-    spec, [runs] = load_spec(SPECS_DIR / "hard_word_problems.yaml"), read_archive(archive)
+@pytest.mark.parametrize(
+    ("sweep", "archive"),
+    [
+        ("hard_word_problems", HARD),
+        ("hard_word_problems", MEASURED_DIR / "hard_word_problems_responses.zip"),
+        ("paper_asdiv", BUILT_IN_ARCHIVES_DIR / "paper_asdiv.zip"),
+    ],
+)
+def test_a_study_has_each_planned_trial_once_on_one_base_model(sweep, archive):
+    spec, [runs] = load_spec(SPECS_DIR / f"{sweep}.yaml"), read_archive(archive)
     table = runs.runs
     assert sorted(zip(table["variant"], table["seed"], strict=True)) == sorted(product(spec.variants, spec.seeds))
     assert set(table["state"]) == {"done"}

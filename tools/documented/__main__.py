@@ -21,6 +21,7 @@ from itertools import dropwhile, takewhile
 from pathlib import Path
 
 import minrl
+from benchmarks import paper_asdiv
 from tools.documented import (
     algorithms,
     commands,
@@ -44,6 +45,9 @@ REFERENCES: dict[str, Callable[[], str]] = {
     "commands": commands.format_reference,
     "cost of all-wrong groups by their share": paper.format_all_wrong_cost_table,
     "effect of the division by step": paper.format_length_division_table,
+    "ASDiv next to the paper": paper.format_asdiv_table,
+    "ASDiv by variant": paper_asdiv.format_variants_table,
+    "ASDiv by decoding": paper_asdiv.format_decoding_table,
     "the statements of the paper": paper.format_statements_table,
     "endpoints": endpoints.format_reference,
     "datasets of reasoning-gym": environments.format_reference,

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import numpy as np
 
-from benchmarks import all_wrong
+from benchmarks import all_wrong, paper_asdiv
 from minrl import Study, open_study
+from minrl.analysis.figures.paper import LLAMA, QWEN, read_digitised_curves, read_paper_table_1
 from tools.documented.texts import format_table
 
 STUDIES = {"Toy task": "recipe.zip", "SmolLM2, easy": "word_problems.zip", "SmolLM2, hard": "hard_word_problems.zip"}
@@ -31,7 +32,43 @@ ROWS = (
     ("**4. Reinforce-Rej matches GRPO,**", "Reinforce-Rej minus GRPO", "reinforce_rej", "grpo", None),
     ("**and needs less KL.**", "KL of Reinforce-Rej over GRPO", "reinforce_rej", "grpo", "kl"),
 )
+PUBLISHED_CURVES = {None: (4, "train_accuracy"), all_wrong.ENTROPY: (3, "entropy"), "kl": (4, "kl_loss")}
 OUT_OF_REACH = "task.params.out_of_reach"
+
+
+def format_asdiv_table() -> str:
+    """The study on ASDiv next to the paper's two models."""
+    study = open_study(paper_asdiv.ARCHIVE)
+    rows = [
+        (
+            statement.replace("groups,**", "groups.**"),
+            measured,
+            *(_format_published(model, variant, baseline, metric) for model in (QWEN, LLAMA)),
+            _format_comparison(study, variant, baseline, metric),
+        )
+        for statement, measured, variant, baseline, metric in ROWS
+        if variant in paper_asdiv.VARIANTS
+    ]
+    return format_table(("Statement", "Measured", "Paper: Qwen 7B", "Paper: Llama 3B", "SmolLM2 on ASDiv"), rows)
+
+
+def _format_published(model: str, variant: str, baseline: str, metric: str | None) -> str:
+    """From the paper's table 1, or else from its curves, at the last step that both reach."""
+    table = read_paper_table_1()
+    accuracy = 100 * table[table["model"] == model].set_index("variant")["average"]
+    if metric is None and variant in accuracy:
+        return f"{accuracy[variant] - accuracy[baseline]:+.1f}".replace("-", "\N{MINUS SIGN}")
+    figure, name = PUBLISHED_CURVES[metric]
+    curves = read_digitised_curves(figure)
+    curves = curves[(curves["model"] == model) & (curves["metric"] == name)]
+    if curves.empty:
+        return "not reported"
+    pair = [curves[curves["variant"] == method] for method in (variant, baseline)]
+    step = min(curve["step"].max() for curve in pair)
+    value, baseline_value = (np.interp(step, curve["step"], curve["value"]) for curve in pair)
+    if metric is None:
+        return f"about {100 * (value - baseline_value):+.0f}, in training"
+    return f"about \N{MULTIPLICATION SIGN}{value / baseline_value:.1g}"
 
 
 def format_statements_table() -> str:

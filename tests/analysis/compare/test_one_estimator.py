@@ -55,7 +55,11 @@ def in_points(cell: str) -> str:
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    "sweep", [it if "word_problems" in it else pytest.param(it, marks=pytest.mark.thorough) for it in included()]
+    "sweep",
+    [
+        it if "word_problems" in it or "asdiv" in it else pytest.param(it, marks=pytest.mark.thorough)
+        for it in included()
+    ],
 )
 def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
     study = open_study(sweep, tmp_path)
