@@ -20,6 +20,7 @@ from minrl.dashboards.documents.session import DashboardSession
 from tests.conftest import Minrl
 
 PM = "\N{PLUS-MINUS SIGN}"
+LOSSLESS_DIGITS = 20  # with fewer, the expected text would be rounded twice
 
 
 def included() -> list[str]:
@@ -95,9 +96,9 @@ def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
     assert named(finding, get_variant_display_names(labels)) == starred
 
     summary = build_document(shown, "summary", {})
-    assert [row[3] for row in summary["answer"]["rows"][1:]] == [*map(in_points, cells(12).values())]
+    assert [row[3] for row in summary["answer"]["rows"][1:]] == [*map(in_points, cells(LOSSLESS_DIGITS).values())]
     pictured = {row["label"]: row for row in summary["result"]["panels"][0]["rows"]}
-    for of, cell in cells(12).items():
+    for of, cell in cells(LOSSLESS_DIGITS).items():
         assert pictured[of]["difference"].replace("\N{MINUS SIGN}", "-") == in_points(cell).partition(" ")[0]
         assert bool(pictured[of]["side"]) == (of in starred)
     assert all(pictured[of]["name"] in summary["findings"][0] for of in starred)
