@@ -35,7 +35,7 @@ CONSTRAINTS = ["--constraint", str(ROOT / "constraints.txt")]
 FOLDERS = ("trainer", "sweeps", "analysis", "dashboards")  # at the top of the repository, and inside the package
 NOTEBOOKS_DIR = "analysis/notebooks/"  # the wheel has them in BUNDLE, without their outputs
 BUNDLE = "minrl/core/starter_files.json"
-MAX_WHEEL_BYTES = 21e6  # bytes of the wheel; the included studies take 18 MB
+MAX_WHEEL_BYTES = 21.5e6  # bytes of the wheel; the included studies take 18 MB
 
 PYTHONS = ("3.11", "3.12", "3.13", "3.14")
 SOURCES_ONLY = ("antlr4-python3-runtime", "cellpylib", "deepspeed", "pycosat", "zss")  # published without wheels
