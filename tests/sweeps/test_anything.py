@@ -276,8 +276,13 @@ def check_recorded(trial: PlannedTrial) -> None:
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large],
 )
 @given(text=text, options=options)
-def check_drawn_files(folder: Path, text: str, options: list[str]) -> None:
+def check_drawn_file(folder: Path, text: str, options: list[str]) -> None:
     event(check(folder, text, *options))
+
+
+def check_drawn_files(folder: Path) -> None:
+    """A plain function, because Hypothesis's wrapper cannot be pickled."""
+    check_drawn_file(folder)
 
 
 def check_good_files(folder: Path) -> None:

@@ -109,10 +109,11 @@ def test_a_node_with_other_code_is_named(
         monkeypatch.setenv(name, value)
     write_spec()
     other = tmp_path / "other" / "minrl"
-    other.mkdir(parents=True)
-    (other / "__init__.py").touch()
+    other.parent.mkdir()
     with node(tmp_path, f"--address={address}", PYTHONPATH=str(other.parent), PYTHONDONTWRITEBYTECODE="1"):
         subprocess.run([sys.executable, "-c", WAIT, address], check=True, capture_output=True)
+        other.mkdir()  # only now, because minrl itself starts the node
+        (other / "__init__.py").touch()
         assert "cannot import minrl (it lacks minrl.trainer)" in refused(minrl, tmp_path, "--address", address)
 
 
