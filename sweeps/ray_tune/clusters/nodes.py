@@ -58,6 +58,8 @@ def main(address: str, file: str) -> None:
         for node in nodes
     ]
     ready, _ = ray.wait(futures, num_returns=len(futures), timeout=NODE_TIMEOUT_S)
+    # Ray lists a node as alive for some seconds after it has died. Its task fails when Ray notices.
+    still_alive = {node["NodeID"] for node in ray.nodes() if node["Alive"]}
     reports = [
         {
             "address": node["NodeManagerAddress"],
@@ -66,6 +68,7 @@ def main(address: str, file: str) -> None:
             "seen": ray.get(future) if future in ready else None,
         }
         for node, future in zip(nodes, futures, strict=True)
+        if node["NodeID"] in still_alive
     ]
     print(json.dumps(reports), flush=True)
 
