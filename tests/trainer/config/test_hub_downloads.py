@@ -14,6 +14,7 @@ MODEL = "distilbert/distilgpt2"
 SMALL = (
     *("scale=tiny", "algorithm=grpo", "model=qwen2_5_math_1_5b", f"model.path={MODEL}", "trainer.steps=1"),
     *("rollout.prompts_per_step=4", "rollout.max_response_length=12", "evaluation.problems=2"),
+    *("evaluation.final_k=1", "task.params.heldout_problems=32"),
 )
 
 

@@ -155,6 +155,7 @@ def test_packages_that_the_nodes_lack_are_sent_along(
 
 
 @pytest.mark.machines  # as above
+@pytest.mark.timeout(1200)  # includes deleting the copies
 def test_a_nonexistent_package_is_named(
     tmp_path: Path, runs_dir: Path, write_spec: Callable[..., Path], server: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
