@@ -31,7 +31,7 @@ PATIENT = {
 
 
 @contextmanager
-def node(scratch: Path, *options: str, **environment: str) -> Iterator[None]:
+def node(scratch: Path, *options: str, **environment: str) -> Iterator[subprocess.Popen[bytes]]:
     """One with two cores, started in `scratch`, for as long as the block lasts. The block begins when it is ready."""
     with tempfile.TemporaryDirectory() as folder:
         log = Path(folder) / "ray.log"
@@ -41,7 +41,7 @@ def node(scratch: Path, *options: str, **environment: str) -> Iterator[None]:
                     time.sleep(0.2)  # or pytest ends it
                 if process.poll() is None:
                     try:
-                        yield
+                        yield process
                     finally:
                         if process.poll() is not None:
                             print(f"the node ended during the test:\n{log.read_text()}")

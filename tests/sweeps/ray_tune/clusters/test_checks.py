@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import math
+import os
+import signal
 import socket
 import subprocess
 import sys
@@ -115,6 +117,23 @@ def test_a_node_with_other_code_is_named(
         other.mkdir()  # only now, because minrl itself starts the node
         (other / "__init__.py").touch()
         assert "cannot import minrl (it lacks minrl.trainer)" in refused(minrl, tmp_path, "--address", address)
+
+
+@pytest.mark.thorough
+@pytest.mark.long
+def test_a_node_that_has_just_died_does_not_count(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Ray still lists it as alive, here for about 30 s."""
+    for name, value in SIGNED.items():
+        monkeypatch.setenv(name, value)
+    with (
+        head(tmp_path, "--include-dashboard=false", RAY_health_check_failure_threshold="10") as address,
+        node(tmp_path, f"--address={address}") as second,
+    ):
+        subprocess.run([sys.executable, "-c", WAIT, address], check=True, capture_output=True)
+        assert len(cluster._inspect_nodes(address, __file__)) == 2
+        os.killpg(second.pid, signal.SIGKILL)
+        [remaining] = cluster._inspect_nodes(address, __file__)
+    assert remaining["seen"]["sees"]
 
 
 HERE = {"python": "3.11.7", "code_hash": "a", "versions": {"torch": "2.13.0+cpu", "transformers": "5.23.0"}}
