@@ -94,7 +94,7 @@ def test_a_package_comes_with_its_extra_or_by_its_name(installed) -> None:
 
 SKINNY = """Metadata-Version: 2.4
 Name: minrl-skinny
-Version: 0.7.0
+Version: 9.8.7
 Requires-Dist: numpy>=2.0
 Requires-Dist: pytest>=9.0; extra == 'full'
 Requires-Dist: {}[tune]>=2.60; extra == 'full'
@@ -113,7 +113,7 @@ def test_skinny_install_suggests_the_full_extra(installed) -> None:
     with pytest.raises(MissingError, match="minrl sweep") as raised:
         require_full_install("minrl sweep")
     assert shlex.split(str(raised.value).partition(": ")[2]) == ["pip", "install", f"minrl-skinny[full] @ {SOURCE}"]
-    assert installed_version() == "0.7.0"
+    assert installed_version() == "9.8.7"
 
 
 @pytest.mark.parametrize("metadata", [METADATA, SKINNY.format("numpy")], ids=["minrl", "with the extra"])
