@@ -1,7 +1,7 @@
-"""Runs of 0.3.0 to 0.6.0: averaged weights, reward functions, `step.state`, a fork, study and baseline files, tools.
+"""Runs of 0.3.0 to 0.7.0: averaged weights, reward functions, `step.state`, a fork, study and baseline files, tools.
 
 `expected/` in each sample has what its release printed. To keep the samples small, finished trials have no
-checkpoint, and only GRPO with seed 0 has its policy.
+checkpoint, and only GRPO with seed 0 has its policy. The sweep's run in MLflow lacks its two HTML pages.
 """
 
 from __future__ import annotations
@@ -12,17 +12,19 @@ import shutil
 from pathlib import Path
 
 import pytest
+import yaml
 
 from minrl.analysis.runs.explanation import FILE, FOLDER, read_explanation
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import TrialState
+from minrl.sweeps.planning.submissions import read_submissions
 from minrl.sweeps.running.preparation import Submission
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.trial.run import run_trial
 from tests.compatibility.conftest import Stored
 from tests.in_process import own_modules, run_minrl
 
-THREE, FOUR, FIVE, SIX = "d4e887a0", "a9e210c5", "a1388d46", "d7dd3d69"
+THREE, FOUR, FIVE, SIX, SEVEN = "d4e887a0", "a9e210c5", "a1388d46", "d7dd3d69", "7bef72cc"
 COMPARISONS = {  # the file in expected/, and the arguments of `minrl compare`
     THREE: {
         **{
@@ -40,6 +42,10 @@ COMPARISONS = {  # the file in expected/, and the arguments of `minrl compare`
     },
     FIVE: {f"{name}.compare.json": f"{name} --against grpo" for name in ("fin", "fin.zip")},
     SIX: {f"{name}.compare.json": f"{name} --against grpo" for name in ("fin", "fin.zip")},
+    SEVEN: {
+        **{f"{name}.compare.json": f"{name} --against grpo" for name in ("fin", "fin.zip")},
+        "fin.until.json": "fin --against grpo --until 2",
+    },
 }
 
 
@@ -48,7 +54,7 @@ def numbers(output: dict) -> dict:
     return {(each["of"], each["metric"]): [each[key] for key in keys] for each in output["comparisons"]}
 
 
-@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX], indirect=True)
+@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX, SEVEN], indirect=True)
 def test_comparisons_keep_their_numbers_and_exit_codes(stored: Stored) -> None:
     for file, arguments in COMPARISONS[stored.release].items():
         done = run_minrl(["compare", *shlex.split(arguments), "--json"], stored.folder, {"HOME": str(stored.folder)})
@@ -58,7 +64,7 @@ def test_comparisons_keep_their_numbers_and_exit_codes(stored: Stored) -> None:
             assert numbers(found)[name] == [pytest.approx(difference), pytest.approx(interval), *counts], (file, name)
 
 
-@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX], indirect=True)
+@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX, SEVEN], indirect=True)
 def test_states_and_notes(stored: Stored) -> None:
     for file in (stored.folder / "expected").glob("*.status.json"):
         found = json.loads(stored.minrl("status", file.name.removesuffix(".status.json"), "--json"))
@@ -84,7 +90,7 @@ def submission(stored: Stored, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
 
 @pytest.mark.parametrize(
     ("stored", "sweep"),
-    [(THREE, "fin"), (THREE, "rew"), (THREE, "cmd"), (FOUR, "fin"), (FIVE, "fin"), (SIX, "fin")],
+    [(THREE, "fin"), (THREE, "rew"), (THREE, "cmd"), (FOUR, "fin"), (FIVE, "fin"), (SIX, "fin"), (SEVEN, "fin")],
     indirect=["stored"],
 )
 def test_finished_sweeps_are_found_done(submission, sweep: str) -> None:
@@ -92,7 +98,9 @@ def test_finished_sweeps_are_found_done(submission, sweep: str) -> None:
     assert {row.state for row in submitted.read_rows(submitted.plan_trials())} == {TrialState.done}
 
 
-@pytest.mark.parametrize(("stored", "step"), [(THREE, 11), (FOUR, 10), (FIVE, 8), (SIX, 8)], indirect=["stored"])
+@pytest.mark.parametrize(
+    ("stored", "step"), [(THREE, 11), (FOUR, 10), (FIVE, 8), (SIX, 8), (SEVEN, 8)], indirect=["stored"]
+)
 def test_an_interrupted_trial_resumes_with_its_state(submission, stored: Stored, step: int) -> None:
     submitted = submission("intr")
     [trial] = [
@@ -106,6 +114,22 @@ def test_an_interrupted_trial_resumes_with_its_state(submission, stored: Stored,
         assert record.metric_lines()[-1].metrics["method/calls"] == step + 1
 
 
-@pytest.mark.parametrize("stored", [FIVE, SIX], indirect=True)
+@pytest.mark.parametrize("stored", [FIVE, SIX, SEVEN], indirect=True)
 def test_multi_turn_trials_with_earlier_rules_are_reported(stored: Stored) -> None:
     assert ("upgrading.md" in stored.minrl("status", "fin")) == (stored.release == FIVE)
+
+
+@pytest.mark.parametrize("stored", [SEVEN], indirect=True)
+def test_a_changed_sweep_keeps_its_history(stored: Stored) -> None:
+    second, first = read_submissions(stored.folder / "runs" / "fin")
+    assert (first.changes, second.changes) == ("add 6", "continue 4, retire 2")
+    assert first.plan["id"] == second.plan["id"]
+
+
+@pytest.mark.parametrize("stored", [SEVEN], indirect=True)
+def test_retired_trials_come_back(submission) -> None:
+    sweep = yaml.safe_load(Path("fin.yaml").read_text())
+    sweep["variants"]["dropped"] = ["algorithm=raft", "trainer.steps=2"]
+    Path("fin.yaml").write_text(yaml.safe_dump(sweep))
+    submitted = submission("fin")
+    assert [row.state for row in submitted.read_rows(submitted.plan_trials())] == [TrialState.done] * 6
