@@ -17,7 +17,7 @@ from minrl.trainer.records.trial_ids import compute_trial_id
 
 pytestmark = pytest.mark.long  # each needs a new interpreter
 
-EARLIER = Path(__file__).with_name("modules.json")  # all modules of all releases, by the names that they had there
+EARLIER = Path(__file__).with_name("modules.json")  # all modules up to 0.6, by the names that they had there
 REMOVED = {  # internal modules that were removed before 0.4.0, and that no single module replaces
     *("analysis.cli.tables", "analysis.imports.charts", "analysis.imports.lines", "minrl.analysis.compare.grid"),
     *("sweeps.running.idle_agent", "sweeps.running.preloaded"),
