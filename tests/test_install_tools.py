@@ -13,7 +13,7 @@ import torch
 from minrl.core import machine_check
 from minrl.core.host import HostMemory
 from minrl.core.machine_check import GIB
-from tools import install_check, install_flash_attn
+from tools import install_check, install_flash_attn, install_python
 
 ROOT = Path(__file__).parents[1]
 
@@ -98,13 +98,32 @@ def test_only_a_python_that_works_is_suggested(machine, monkeypatch):
     assert "PYTHON=python3.13" in finding.text
 
 
+@pytest.mark.parametrize(
+    ("programs", "may_switch", "expected"),
+    [
+        (["python3.13", "uv"], True, "python3.13"),
+        (["uv"], True, "uv"),
+        ([], True, None),
+        (["python3.13", "uv"], False, None),
+    ],
+)
+def test_an_old_python_is_replaced_unless_the_user_chose_it(machine, monkeypatch, programs, may_switch, expected):
+    monkeypatch.setattr(install_check, "THIS_PYTHON", "3.10")
+    monkeypatch.setattr(install_python, "_find_python_with_pip", lambda scratch: None)
+    for name in programs:
+        write_program(machine / name, f'[ "$1" = -c ] || echo "$@" > "{machine}/{name}.called"')
+    assert install_python.create_environment(machine / "venv", False, may_switch) is (expected is not None)
+    calls = {file.stem: file.read_text().split()[-1] for file in machine.glob("*.called")}
+    assert calls == ({expected: str(machine / "venv")} if expected else {})
+
+
 def test_a_python_without_ensurepip_is_rejected(machine, monkeypatch):
     monkeypatch.setattr(install_check, "find_spec", lambda name: None)
     assert [finding.topic for finding in install_check.find_python_problems(machine, True)] == ["venv"]
 
 
 def test_the_check_needs_no_package_and_no_recent_syntax():
-    code = "import sys, tools.install_check; [print(getattr(m, '__file__', '')) for m in list(sys.modules.values())]"
+    code = "import sys, tools.install_python; [print(getattr(m, '__file__', '')) for m in list(sys.modules.values())]"
     files = subprocess.check_output([sys.executable, "-S", "-c", code], cwd=ROOT, text=True).splitlines()
     own = [Path(file) for file in files if file.startswith((str(ROOT / "minrl"), str(ROOT / "tools")))]
     assert own

@@ -65,7 +65,6 @@ peft ray reasoning-gym torch transformers verifiers vllm wandb"""
 @pytest.mark.parametrize("name", USED_INTERNALS.split())
 def test_no_untested_release_is_admitted_of_a_library_whose_internals_are_used(name):
     tested = pins((ROOT / "constraints-gpu.txt").read_text() + (ROOT / "constraints.txt").read_text())
-    tested["mlflow"] = "3.19.0"  # by `make test-package` and `make test-newest`
     requirement = next(each for each in (*REQUIRED, *OPTIONAL) if each.name == name)
     assert [limit.version for limit in requirement.specifier if limit.operator in ("<=", "==")] == [tested[name]]
 
@@ -73,3 +72,9 @@ def test_no_untested_release_is_admitted_of_a_library_whose_internals_are_used(n
 def test_the_oldest_admitted_transformers_is_tested_with_vllm():
     [requirement] = [each for each in REQUIRED if each.name == "transformers"]
     assert f">={pins((ROOT / 'Makefile').read_text())['transformers']}" in map(str, requirement.specifier)
+
+
+def test_all_installations_have_one_version_of_mlflow():
+    [requirement] = [each for each in REQUIRED if each.name == "mlflow"]
+    for file in ("constraints.txt", "constraints-gpu.txt"):
+        assert str(requirement.specifier) == f"=={pins((ROOT / file).read_text())['mlflow']}"

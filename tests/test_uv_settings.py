@@ -1,4 +1,4 @@
-"""`.ci/uv.py` gives uv the package indexes that pip is configured to use."""
+"""`tools/run_uv.py` gives uv the package indexes that pip is configured to use."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-SCRIPT = Path(__file__).parents[1] / ".ci" / "uv.py"
+SCRIPT = Path(__file__).parents[1] / "tools" / "run_uv.py"
 
 
 @pytest.fixture

@@ -37,7 +37,7 @@ def resolve_gpu_versions(tested: dict[str, str]) -> dict[str, str]:
         output, required = Path(folder, "lock.txt"), Path(folder, "required.txt")
         output.write_text("".join(f"{name}=={version}\n" for name, version in tested.items()))
         required.write_text("".join(f"{name}==={tested[name]}\n" for name in MUST_MATCH))
-        command = [sys.executable, ".ci/uv.py", "pip", "compile", "pyproject.toml", "--quiet"]
+        command = [sys.executable, "tools/run_uv.py", "pip", "compile", "pyproject.toml", "--quiet"]
         command += ["--no-header", "--no-annotate", "--output-file", str(output), "--constraint", str(required)]
         command += ["--python-platform", "x86_64-manylinux_2_35", "--python-version", "3.11"]
         subprocess.run(command + [f"--extra={extra}" for extra in EXTRAS], cwd=ROOT, check=True)

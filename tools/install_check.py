@@ -1,4 +1,4 @@
-"""Checks the machine before `make` installs anything. It runs on Python 3.7, with the standard library alone.
+"""Checks the machine before `make` installs a package. It runs on Python 3.7, with the standard library alone.
 
 python -m tools.install_check VENV [--gpu]
 """
@@ -33,7 +33,7 @@ HAS_LOCKED_CUDA = (
 
 
 def find_python_problems(venv: Path, needs_headers: bool) -> Iterator[MachineFinding]:
-    """`make` runs this with the Python of `venv` if that exists, and otherwise with the one that would create it."""
+    """Run this with the Python of `venv` if that exists, and otherwise with the one that would create it."""
     exists = (venv / "bin" / "python").exists()
     if THIS_PYTHON not in PYTHONS:
         remove = f"remove {venv}, then " if exists else ""
@@ -53,12 +53,17 @@ def find_python_problems(venv: Path, needs_headers: bool) -> Iterator[MachineFin
             )
 
 
-def _suggest_python(needs_headers: bool) -> str:
-    """Names an installed Python only if it would pass the check."""
+def find_installed_python(needs_headers: bool) -> str | None:
+    """The command of a Python that would pass the check."""
     code = f"import ensurepip; {HAS_HEADERS}" if needs_headers else "import ensurepip"
-    for version in PYTHONS:
-        if shutil.which(f"python{version}") and _succeeds(f"python{version}", code):
-            return f"run make again with PYTHON=python{version}"
+    commands = (f"python{version}" for version in PYTHONS)
+    return next((command for command in commands if shutil.which(command) and _succeeds(command, code)), None)
+
+
+def _suggest_python(needs_headers: bool) -> str:
+    python = find_installed_python(needs_headers)
+    if python is not None:
+        return f"run make again with PYTHON={python}"
     return "install one with its headers and venv (`uv python install 3.12` does), and give make its path as PYTHON=..."
 
 

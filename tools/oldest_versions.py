@@ -1,6 +1,6 @@
 """Prints constraints for pip with the oldest versions that pyproject.toml allows. `make test-oldest` uses them.
 
-They cover what users have already installed: Ray, MLflow and the packages of the small installation.
+They cover what users have already installed: Ray, SQLAlchemy and the packages of the small installation.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
-FOR_SWEEPS = ("ray", "mlflow", "sqlalchemy")
+FOR_SWEEPS = ("ray", "sqlalchemy")
 LOWER_LIMIT = re.compile(r"(?P<name>[\w-]+)(\[.*\])?>=(?P<version>[\d.]+)")
 
 

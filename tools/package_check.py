@@ -2,7 +2,7 @@
 
 Runs with the Python of an environment that has torch and uv, and installs minrl there. It uses only the standard
 library, because the wheel must bring everything else. Like `pip install`, it takes the newest versions that
-pyproject.toml admits, and not those of constraints.txt.
+pyproject.toml admits, and not those of constraints.txt. Its paths have spaces and brackets.
 """
 
 from __future__ import annotations
@@ -28,14 +28,15 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
 PYTHON = Path(sys.executable)
-UV = [sys.executable, str(ROOT / ".ci" / "uv.py")]
+UV = [sys.executable, str(ROOT / "tools" / "run_uv.py")]
 INSTALL = [*UV, "pip", "install", "--quiet", "--python", sys.executable]
-CONSTRAINTS = ["--constraint", str(ROOT / "constraints.txt")]
+CONSTRAINTS = ["--constraint", (ROOT / "constraints.txt").as_uri()]  # uv splits a path at its spaces
 
 FOLDERS = ("trainer", "sweeps", "analysis", "dashboards")  # at the top of the repository, and inside the package
 NOTEBOOKS_DIR = "analysis/notebooks/"  # the wheel has them in BUNDLE, without their outputs
 BUNDLE = "minrl/core/starter_files.json"
 MAX_WHEEL_BYTES = 21.5e6  # bytes of the wheel; the included studies take 18 MB
+MAX_SKINNY_MB = 555  # a quarter of `make install` with PyTorch's CPU build
 
 PYTHONS = ("3.11", "3.12", "3.13", "3.14")
 SOURCES_ONLY = ("antlr4-python3-runtime", "cellpylib", "deepspeed", "pycosat", "zss")  # published without wheels
@@ -222,8 +223,8 @@ def check_skinny_package(scratch: Path, full_wheel: Path, runs: Path) -> None:
     run_command([*UV, "venv", "--quiet", "--python", sys.executable, python.parents[1]])
     run_command([*UV, "pip", "install", "--quiet", "--python", python, wheel])
     small, full = measure_venv_mb(python.parents[1]), measure_venv_mb(Path(sys.prefix))
-    print(f"minrl-skinny takes {small:.0f} MB as uv installs it, and minrl {full:.0f} MB as make does, with bytecode.")
-    exit_unless(small < full / 4, "the small installation takes more than a quarter of the full one")
+    print(f"minrl-skinny takes {small:.0f} MB as uv installs it, and minrl {full:.0f} MB.")
+    exit_unless(small < MAX_SKINNY_MB, f"the small installation takes more than {MAX_SKINNY_MB} MB")
 
     folder, site_dir = scratch / "laptop", scratch / "hiding"
     site_dir.mkdir()
@@ -371,16 +372,17 @@ def exit_unless(condition: bool, message: str) -> None:
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory(prefix="minrl-package-") as scratch:
+    with tempfile.TemporaryDirectory(prefix="minrl [größe] (1) ") as scratch:
         resolving = start_dependency_resolvers()
         wheel = build_wheel(Path(scratch))
         check_wheel_contents(wheel)
-        run_command([*INSTALL, "--upgrade", "--compile-bytecode", wheel, f"torch=={version('torch')}"])
+        run_command([*INSTALL, "--upgrade", wheel, f"torch=={version('torch')}"])
         empty = Path(scratch, "empty")
         empty.mkdir()
         check_commands(empty)
         check_scripts(Path(scratch, "scripts"), PYTHON)
-        check_skinny_package(Path(scratch), wheel, empty / "runs")
+        with tempfile.TemporaryDirectory(prefix="minrl [small] (1) ") as in_ascii:  # for a Python without UTF-8
+            check_skinny_package(Path(in_ascii), wheel, empty / "runs")
         check_git_url(empty)
         for label, process in resolving.items():
             _, stderr = process.communicate()
