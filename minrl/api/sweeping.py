@@ -33,6 +33,7 @@ from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.running.sweep_checks import check_machine
 from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.studies.rehearsal.results import Rehearsal
+from minrl.trainer.records.tracking.store import choose_store_for_training
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -87,7 +88,9 @@ class SweepRequest:
                 spec, allowed_code=tuple(collect_allowed_modules(allowed, spec.code_names, runs_dir, spec.folder))
             ),
             runs_dir=runs_dir,
-            uri=None if self.offline else self.tracking_uri or default_tracking_uri(runs_dir),
+            uri=None
+            if self.offline
+            else choose_store_for_training(self.tracking_uri or default_tracking_uri(runs_dir)),
             added_seeds=added_seeds,
             address=self.address,
             concurrency=self.concurrency,

@@ -45,7 +45,10 @@ def test_status(stored: Stored) -> None:
 
 @pytest.mark.long  # it imports MLflow
 def test_doctor(stored: Stored) -> None:
+    store = stored.folder / "runs" / "mlflow.db"
+    before = store.read_bytes()
     assert stored.minrl("doctor") == "nothing is wrong\n"
+    assert store.read_bytes() == before
 
 
 @pytest.mark.parametrize("sweep", ["fin", "fail", "intr"])

@@ -234,10 +234,12 @@ def _describe_resume(record: TrialRecord) -> str | None:
     return f"resuming from its checkpoint of step {step} of {status.steps}: {ended} after step {status.step}"
 
 
-def _prepare_tracking(uri: str | None, runs_dir: Path) -> MlflowTarget:
-    from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
+def _prepare_tracking(uri: str | None, runs_dir: Path) -> MlflowTarget | None:
+    from minrl.trainer.records.tracking.store import MlflowTarget, choose_store_for_training, prepare_mlflow_store
 
-    uri = uri or default_tracking_uri(runs_dir)
+    uri = choose_store_for_training(uri or default_tracking_uri(runs_dir))
+    if uri is None:
+        return None
     prepare_mlflow_store(uri)
     return MlflowTarget(uri, parent_run_id=None)
 

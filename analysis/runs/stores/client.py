@@ -17,7 +17,8 @@ from minrl.analysis.runs.stores.history import HistoryRow, MetricHistory, build_
 from minrl.core import keys
 from minrl.core.addresses import RUNS_PER_PAGE, redact_credentials, redact_secrets_in_text
 from minrl.core.errors import ConfigError
-from minrl.trainer.records.tracking.store import list_used_experiments
+from minrl.trainer.records.tracking.database import NewerStoreError
+from minrl.trainer.records.tracking.store import check_store_schema, describe_newer_store, list_used_experiments
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient
@@ -39,7 +40,10 @@ class ClientStore:
 
         self.identity = uri
         try:
+            check_store_schema(uri)
             self._client: MlflowClient = MlflowClient(uri)
+        except NewerStoreError as error:
+            raise ConfigError(describe_newer_store(uri, error)) from None
         except MlflowException as error:
             reason = redact_secrets_in_text(str(error), uri).partition("\n")[0]
             raise ConfigError(f"{redact_credentials(uri)!r} is not a store that MLflow knows: {reason}") from None

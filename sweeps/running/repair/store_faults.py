@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import cache, partial
 from pathlib import Path
 
-from minrl.core.addresses import default_tracking_uri, parse_sqlite_path
+from minrl.core.addresses import default_tracking_uri, make_sqlite_uri, parse_sqlite_path
 from minrl.core.errors import DamagedError
 from minrl.core.keys import SINGLE
 from minrl.core.terminal import open_console, with_progress_bar
@@ -20,6 +21,7 @@ from minrl.sweeps.running.repair.syncing import list_syncable_sweeps, list_trial
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.repair import DAMAGED_SUFFIX
 from minrl.trainer.records.tracking.contents import read_mirror_file
+from minrl.trainer.records.tracking.database import has_older_schema, open_updated_copy
 from minrl.trainer.records.tracking.parent import (
     UnsyncedData,
     find_unsynced_data,
@@ -27,7 +29,7 @@ from minrl.trainer.records.tracking.parent import (
     resend_trial_to_mlflow,
     tag_runs_with_sweep_id,
 )
-from minrl.trainer.records.tracking.store import DamagedStoreError, MlflowTarget, explain_store_errors
+from minrl.trainer.records.tracking.store import DamagedStoreError, MlflowTarget, explain_store_errors, import_mlflow
 
 
 def find_mlflow_faults(runs_dir: Path, tracking_uri: str | None) -> Iterator[FileFault]:
@@ -50,10 +52,10 @@ def find_mlflow_faults(runs_dir: Path, tracking_uri: str | None) -> Iterator[Fil
             )
         return
     try:
-        with explain_store_errors(uri):
+        with explain_store_errors(uri), _open_for_reading(uri) as readable_uri:
             for sweep in list_syncable_sweeps(runs_dir) or [SINGLE]:
                 # A store can be corrupted before any trial is recorded.
-                yield from _find_unsynced_trials(runs_dir / sweep, uri)
+                yield from _find_unsynced_trials(runs_dir / sweep, uri, readable_uri)
     except DamagedStoreError:
         assert file is not None
         remedy = "it is brought up to date, or moved aside and filled again from the trials' folders"
@@ -63,6 +65,18 @@ def find_mlflow_faults(runs_dir: Path, tracking_uri: str | None) -> Iterator[Fil
             remedy,
             partial(_rebuild_store, uri, file, runs_dir),
         )
+
+
+@contextmanager
+def _open_for_reading(uri: str) -> Iterator[str]:
+    """The store's address, or that of an updated copy. A store of an earlier MLflow is no fault."""
+    import_mlflow(uri)
+    file = parse_sqlite_path(uri)
+    if file is not None and has_older_schema(file):
+        with open_updated_copy(file) as copy:
+            yield make_sqlite_uri(copy)
+    else:
+        yield uri
 
 
 def _rebuild_store(uri: str, file: Path, runs_dir: Path) -> None:
@@ -91,11 +105,11 @@ def _list_records_or_empty(sweep_dir: Path) -> list[TrialRecord]:
         return []
 
 
-def _find_unsynced_trials(sweep_dir: Path, uri: str) -> Iterator[FileFault]:
+def _find_unsynced_trials(sweep_dir: Path, uri: str, readable_uri: str) -> Iterator[FileFault]:
     tracking = MlflowTarget(uri, None)
     tag_runs_once = cache(partial(tag_runs_with_sweep_id, uri, sweep_dir))
     records = with_progress_bar(_list_records_or_empty(sweep_dir), f"comparing {sweep_dir.name} with MLflow")
-    for gap in find_unsynced_data(tracking, sweep_dir.name, records):
+    for gap in find_unsynced_data(MlflowTarget(readable_uri), sweep_dir.name, records):
         if gap and not gap.only_newer:
             yield FileFault(
                 gap.record.path,

@@ -12,8 +12,10 @@ import contextlib
 import math
 import os
 import sqlite3
+import tempfile
 from collections.abc import Iterator
 from functools import cache
+from importlib.metadata import version
 from pathlib import Path
 from urllib.parse import unquote, urlparse
 
@@ -26,6 +28,11 @@ ARTIFACTS_DIR = "mlartifacts"  # next to the database
 DEFAULT_LOCATION_TAG = ("minrl.artifacts", "beside the database")
 BUSY_TIMEOUT_S = 30.0  # seconds; a trial that writes locks the file for far less
 _JOURNAL_SUFFIXES = ("-journal", "-wal", "-shm")
+LATEST_REVISIONS = {"3.19.0": "a8f7c2d654e9"}  # with it, checking a current store needs no import of MLflow
+
+
+class NewerStoreError(OSError):
+    """A newer MLflow has changed the tables of the database. It is intact, but this MLflow must not write to it."""
 
 
 def prepare_database(file: Path) -> None:
@@ -36,22 +43,52 @@ def prepare_database(file: Path) -> None:
     file = file.resolve()
     with hold_file_lock(file.with_name(f".{file.name}.lock")):
         if not has_current_schema(file):
-            _migrate_database(file)
+            _migrate_database(file, file)
         _update_artifact_locations(file)
 
 
 def has_current_schema(file: Path) -> bool:
-    """Whether the file has all tables of the installed MLflow; False if it does not exist."""
+    """Whether the file has all tables of the installed MLflow; False if it does not exist. Raises `NewerStoreError`."""
     if not file.is_file():
         return False
-    return _read_schema_revision(file) == _find_latest_schema_revision()
+    revision = read_schema_revision(file)
+    reject_newer_revision(revision)
+    return revision == _find_latest_schema_revision()
+
+
+def has_older_schema(file: Path) -> bool:
+    """Whether the file is a store of an earlier MLflow. Raises `NewerStoreError`."""
+    return file.is_file() and not has_current_schema(file) and read_schema_revision(file) is not None
+
+
+def reject_newer_revision(revision: str | None) -> None:
+    """Raises `NewerStoreError` if the installed MLflow does not know this revision of a database's tables."""
+    if revision not in (None, _find_latest_schema_revision()) and revision not in _list_schema_revisions():
+        raise NewerStoreError(f"its tables are from a newer MLflow than the installed {version('mlflow')}")
+
+
+@contextlib.contextmanager
+def open_updated_copy(file: Path) -> Iterator[Path]:
+    """A temporary copy with the tables of the installed MLflow, to read an older store without changing it."""
+    with tempfile.TemporaryDirectory(prefix="minrl-store-") as folder:
+        copy = Path(folder, file.name)
+        _migrate_database(file, copy)
+        Path(folder, ARTIFACTS_DIR).symlink_to(file.resolve().parent / ARTIFACTS_DIR)
+        yield copy
+
+
+@cache
+def _find_latest_schema_revision() -> str:
+    return LATEST_REVISIONS.get(version("mlflow")) or _list_schema_revisions()[0]
 
 
 @cache  # MLflow runs the file of each migration for this
-def _find_latest_schema_revision() -> str:
-    from mlflow.store.db.utils import _get_latest_schema_revision
+def _list_schema_revisions() -> list[str]:
+    """Those of the installed MLflow, the latest first."""
+    from alembic.script import ScriptDirectory
+    from mlflow.store.db.utils import _get_alembic_config
 
-    return str(_get_latest_schema_revision())
+    return [script.revision for script in ScriptDirectory.from_config(_get_alembic_config("")).walk_revisions()]
 
 
 def query_metric_values(database: sqlite3.Connection, run_id: str) -> dict[tuple[str, int, int], float]:
@@ -68,7 +105,7 @@ def default_artifact_uri(file: Path) -> str:
 # --- creation and updates ---------------------------------------------------------------------------------------------
 
 
-def _read_schema_revision(file: Path) -> str | None:
+def read_schema_revision(file: Path) -> str | None:
     """The newest completed migration; None for a database without any."""
     with sqlite_transaction(file) as database:
         table = database.execute("SELECT name FROM sqlite_master WHERE name = 'alembic_version'").fetchone()
@@ -76,11 +113,11 @@ def _read_schema_revision(file: Path) -> str | None:
     return str(row[0]) if row else None
 
 
-def _migrate_database(file: Path) -> None:
+def _migrate_database(file: Path, target: Path) -> None:
     import sqlalchemy
     from mlflow.store.db.utils import _initialize_tables
 
-    new = file.with_name(f".{file.name}.new")
+    new = target.with_name(f".{target.name}.new")
     for path in (new, *_journal_files(new)):
         path.unlink(missing_ok=True)
     if file.is_file():
@@ -93,7 +130,7 @@ def _migrate_database(file: Path) -> None:
         _initialize_tables(engine)
     finally:
         engine.dispose()
-    os.replace(new, file)
+    os.replace(new, target)
 
 
 def _rename_stale_journals(file: Path) -> None:

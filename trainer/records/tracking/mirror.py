@@ -43,6 +43,7 @@ from minrl.trainer.records.tracking.store import (
     MlflowTarget,
     check_store_reachable,
     connect_to_mlflow,
+    create_run_with_retry,
     deduplicate_runs,
     drop_superseded_runs,
     find_trial_runs,
@@ -262,7 +263,8 @@ class MlflowMirror:
         if earlier:
             newest = max(drop_superseded_runs(earlier) or earlier, key=lambda run: run.info.end_time or 0)
             tags |= select_user_tags(newest.data.tags, list_former_descriptions(self._record))
-        run = self._active_client.create_run(
+        run = create_run_with_retry(
+            self._active_client,
             experiment,
             start_time=int(status.started_at * 1000) if status else None,
             tags=tags,

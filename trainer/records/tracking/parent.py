@@ -39,6 +39,7 @@ from minrl.trainer.records.tracking.store import (
     MlflowTarget,
     check_store_reachable,
     connect_to_mlflow,
+    create_run_with_retry,
     deduplicate_runs,
     explain_store_errors,
     find_trial_runs,
@@ -95,7 +96,7 @@ def ensure_sweep_run(
             experiment = trials[0].info.experiment_id if trials else get_or_create_experiment(client, uri)
             identity = {keys.TAG_KIND: "sweep", keys.TAG_SWEEP: sweep, keys.TAG_SWEEP_ID: sweep_id}
             origin = build_source_tags(source) | {keys.TAG_EXPERIMENT: client.get_experiment(experiment).name}
-            created = client.create_run(experiment, tags=identity | origin, run_name=sweep)
+            created = create_run_with_retry(client, experiment, tags=identity | origin, run_name=sweep)
             run = deduplicate_runs(client, search_runs_by_tags(client, experiment, identity)) or created
         run_id = str(run.info.run_id)
         client.update_run(run_id, status="RUNNING")

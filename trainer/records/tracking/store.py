@@ -31,7 +31,15 @@ from minrl.core.addresses import (
 )
 from minrl.core.errors import ConfigError
 from minrl.trainer.records.source import get_user_name
-from minrl.trainer.records.tracking.database import DEFAULT_LOCATION_TAG, default_artifact_uri, prepare_database
+from minrl.trainer.records.tracking.database import (
+    DEFAULT_LOCATION_TAG,
+    NewerStoreError,
+    default_artifact_uri,
+    has_older_schema,
+    prepare_database,
+    read_schema_revision,
+    reject_newer_revision,
+)
 from minrl.trainer.records.tracking.sweep_choice import (
     choose_sweep_id,
     get_experiment_name,
@@ -42,6 +50,7 @@ from minrl.trainer.records.tracking.sweep_choice import (
 if TYPE_CHECKING:
     from mlflow import MlflowClient
     from mlflow.entities import Run
+    from sqlalchemy import Connection
 
     from minrl.trainer.records.tracking.contents import LoggedMetricValue
 
@@ -88,16 +97,23 @@ def connect_to_mlflow(uri: str) -> MlflowClient:
     import_mlflow(uri)
     from mlflow import MlflowClient  # after its environment is set
 
+    check_store_schema(uri)
+    if (file := parse_sqlite_path(uri)) is not None and has_older_schema(file):
+        prepare_database(file)  # MLflow would update it in place, where an interruption corrupts it
     return MlflowClient(tracking_uri=uri)
 
 
-def import_mlflow(uri: str) -> None:
-    """Imports MLflow and what it needs for `uri`, with its environment set. This takes seconds."""
+def _set_mlflow_environment(uri: str) -> None:
     for name, value in _ENVIRONMENT.items():
         os.environ.setdefault(name, value)
     os.environ[_SUPPRESS_URLS_ENV_VAR] = "true"
     if parse_sqlite_path(uri) is not None:
         os.environ.setdefault(*_NO_POOLING_ENV)
+
+
+def import_mlflow(uri: str) -> None:
+    """Imports MLflow and what it needs for `uri`, with its environment set. This takes seconds."""
+    _set_mlflow_environment(uri)
     import mlflow
 
     if uri_scheme(uri) in DATABASE_SCHEMES:
@@ -134,16 +150,54 @@ def check_store_reachable(uri: str) -> None:
 
         requests.get(uri, timeout=PROBE_TIMEOUT_S, stream=True, **get_tls_options()).close()
         return
+    with _connect_to_database(uri) as connection:  # this alone does not open a SQLite file, but reading from it does
+        connection.exec_driver_sql("PRAGMA schema_version" if parse_sqlite_path(uri) else "SELECT 1")
+
+
+@contextmanager
+def _connect_to_database(uri: str) -> Iterator[Connection]:
     import sqlalchemy
 
-    sqlite = parse_sqlite_path(uri) is not None
-    timeout = {"timeout" if sqlite else "connect_timeout": PROBE_TIMEOUT_S}
+    timeout = {"timeout" if parse_sqlite_path(uri) else "connect_timeout": PROBE_TIMEOUT_S}
     engine = sqlalchemy.create_engine(uri, connect_args=timeout)
     try:
-        with engine.connect() as connection:  # this alone does not open a SQLite file, but reading from it does
-            connection.execute(sqlalchemy.text("PRAGMA schema_version" if sqlite else "SELECT 1"))
+        with engine.connect() as connection:
+            yield connection
     finally:
         engine.dispose()
+
+
+def check_store_schema(uri: str) -> None:
+    """Raises `NewerStoreError` for a database that a newer MLflow has used. A server takes care of its own."""
+    _set_mlflow_environment(uri)
+    if (file := parse_sqlite_path(uri)) is not None:
+        reject_newer_revision(read_schema_revision(file) if file.is_file() else None)
+    elif uri_scheme(uri) in DATABASE_SCHEMES:
+        import sqlalchemy
+
+        with _connect_to_database(uri) as connection:
+            if sqlalchemy.inspect(connection).has_table("alembic_version"):
+                reject_newer_revision(connection.exec_driver_sql("SELECT version_num FROM alembic_version").scalar())
+
+
+def choose_store_for_training(uri: str) -> str | None:
+    """`uri`, or None with a warning if the store is too new. MLflow only has a copy, so trials then run without it."""
+    try:
+        check_store_schema(uri)
+    except NewerStoreError as error:
+        log.warning("warning: trials run without MLflow, because %s", describe_newer_store(uri, error))
+        return None
+    except Exception as error:  # `prepare_mlflow_store` meets it again, and reports it
+        log.debug("the store's tables are not checked: %s", format_store_error(error, uri))
+    return uri
+
+
+def describe_newer_store(uri: str, error: NewerStoreError) -> str:
+    other_store = "move the file away" if parse_sqlite_path(uri) else "give its server's address as --tracking-uri"
+    return (
+        f"the MLflow store {redact_credentials(uri)} cannot be used: {error}. Upgrade minrl, or {other_store}; "
+        "`minrl sync` then sends the trials from their folders"
+    )
 
 
 def prepare_mlflow_store(uri: str) -> None:
@@ -178,6 +232,8 @@ def explain_store_errors(uri: str) -> Iterator[None]:
         yield
     except ConfigError:
         raise
+    except NewerStoreError as error:
+        raise ConfigError(describe_newer_store(uri, error)) from None
     except ModuleNotFoundError as error:
         raise ConfigError(
             f"tracking URI {redact_credentials(uri)}: install the Python package {error.name!r} to use it"
@@ -300,6 +356,16 @@ def drop_superseded_runs(runs: Sequence[Run]) -> list[Run]:
         return -len(run.data.metrics), -len(run.data.tags), run.info.start_time, run.info.run_id
 
     return sorted((run for run in runs if run.data.tags.get(keys.TAG_SUPERSEDED) != "true"), key=sort_key)
+
+
+def create_run_with_retry(client: MlflowClient, experiment: str, **fields: Any) -> Run:
+    """MLflow repeats other requests, but not this one, which may then create two runs. Call `deduplicate_runs` next."""
+    from mlflow.exceptions import MlflowException
+
+    try:
+        return client.create_run(experiment, **fields)
+    except MlflowException:
+        return client.create_run(experiment, **fields)
 
 
 def deduplicate_runs(client: MlflowClient, runs: Sequence[Run]) -> Run | None:

@@ -71,7 +71,6 @@ def lossy(losing: type[Losing]) -> Iterator[str]:
         way.shutdown()
 
 
-@pytest.mark.thorough
 def test_runs_that_were_made_twice_count_once(lossy: str, losing: type[Losing], ended: EndedTrial, seen: Seen) -> None:
     record = ended()
     prepare_mlflow_store(lossy)
