@@ -6,6 +6,7 @@ The Hub is asked only once, because its own client retries for a minute. Its pac
 from __future__ import annotations
 
 import atexit
+import logging
 import re
 import tempfile
 from collections.abc import Iterator
@@ -23,6 +24,8 @@ TIMEOUT_S = 5.0
 MODEL_FILE_PATTERNS = ("*.json", "*.safetensors", "*.txt", "*.jinja", "*.model")
 
 _HUB_NAME = re.compile(r"[\w-][\w.-]*(/[\w-][\w.-]*)?")
+
+log = logging.getLogger(__name__)
 
 
 def is_hub_name(name: str) -> bool:
@@ -55,6 +58,25 @@ def why_not_on_hub(kind: Literal["models", "datasets"], name: str) -> str | None
     except Exception:  # from the HTTP library, which depends on the client's version
         return f"{hub} does not answer: check the connection, or give the path of a local {noun}"
     return None
+
+
+def must_load_from_cache(model: Path | str) -> bool:
+    """Whether this is the name of a cached model that the Hub does not offer now. Pass it as `local_files_only`.
+
+    Loaders otherwise ask the Hub for each file first, and some of these requests have no time limit.
+    """
+    return not Path(model).is_dir() and is_in_hub_cache(str(model), "config.json") and _is_unavailable(str(model))
+
+
+@cache
+def _is_unavailable(name: str) -> bool:
+    from huggingface_hub import constants
+
+    if why_not_on_hub("models", name) is None:
+        return False
+    if not constants.HF_HUB_OFFLINE:
+        log.warning("%s is loaded from the cache, because the Hugging Face Hub did not answer with its files", name)
+    return True
 
 
 def download_model(name: str) -> Path:

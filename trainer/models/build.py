@@ -24,6 +24,7 @@ from transformers import (
 )
 from transformers.utils import logging as transformers_logging
 
+from minrl.trainer.config.hub import must_load_from_cache
 from minrl.trainer.models.attention import configure_attention, get_compute_dtype
 from minrl.trainer.models.cpu_bfloat16 import speed_up_cpu_bfloat16
 from minrl.trainer.models.fused_kernels import enable_fused_kernels
@@ -137,7 +138,9 @@ def load_tokenizer(path: Path | str, template_kwargs: Mapping[str, Any] | None =
     `template_kwargs` are for its chat template. Raises `ConfigError` if there is no tokenizer.
     """
     with translate_loading_errors(path):
-        tokenizer = AutoTokenizer.from_pretrained(path, padding_side="left", trust_remote_code=False)
+        tokenizer = AutoTokenizer.from_pretrained(
+            path, padding_side="left", trust_remote_code=False, local_files_only=must_load_from_cache(path)
+        )
     if not _round_trips_text(tokenizer):
         tokenizer = _load_from_tokenizer_json(path) or tokenizer
     if tokenizer.pad_token_id is None:
@@ -163,7 +166,9 @@ def _load_from_tokenizer_json(path: Path | str) -> PreTrainedTokenizerBase | Non
     class, and then lose all spaces.
     """
     try:
-        tokenizer = PreTrainedTokenizerFast.from_pretrained(path, padding_side="left")
+        tokenizer = PreTrainedTokenizerFast.from_pretrained(
+            path, padding_side="left", local_files_only=must_load_from_cache(path)
+        )
     except (OSError, ValueError, ImportError):
         return None
     return tokenizer if _round_trips_text(tokenizer) else None

@@ -23,6 +23,7 @@ from jinja2 import TemplateError
 from transformers import GenerationConfig, PreTrainedConfig, PreTrainedTokenizerBase
 
 from minrl.core.errors import ConfigError
+from minrl.trainer.config.hub import must_load_from_cache
 from minrl.trainer.models.config_files import HIDDEN_TOKEN_NAMES, NO_EOS_MESSAGE, TURN_END_TOKENS, parse_eos_token_ids
 
 # Tokens around a turn of a chat. Base models write them too, and do not list them as ends.
@@ -58,7 +59,7 @@ def get_eos_token_ids(
 def read_generation_config(model: Path | str, config: PreTrainedConfig) -> GenerationConfig:
     """The generation settings of a model that is not loaded: from its file, or else from its `config`."""
     try:
-        return GenerationConfig.from_pretrained(model)
+        return GenerationConfig.from_pretrained(model, local_files_only=must_load_from_cache(model))
     except OSError:
         return GenerationConfig.from_model_config(config)
 

@@ -19,9 +19,9 @@ from huggingface_hub.errors import StrictDataclassError
 from safetensors import SafetensorError
 from transformers import AutoConfig, PreTrainedConfig, PreTrainedModel
 
-from minrl.core.errors import ConfigError
+from minrl.core.errors import ConfigError, MissingError
 from minrl.core.values import join_truncated
-from minrl.trainer.config.hub import is_in_hub_cache
+from minrl.trainer.config.hub import is_in_hub_cache, must_load_from_cache
 from minrl.trainer.models.weight_files import read_meta_tensors
 
 DEQUANTIZABLE_METHODS = ("fp8", "mxfp4")  # transformers expands these without further packages
@@ -38,7 +38,7 @@ class ModelInventory:
 def load_hf_config(path: Path | str) -> PreTrainedConfig:
     """Only the configuration of a model. Raises `ConfigError` if there is none."""
     with translate_loading_errors(path):
-        return AutoConfig.from_pretrained(path, trust_remote_code=False)
+        return AutoConfig.from_pretrained(path, trust_remote_code=False, local_files_only=must_load_from_cache(path))
 
 
 def load_checked_model(path: Path | str, dtype: torch.dtype, attention: str | None = None) -> PreTrainedModel:
@@ -46,7 +46,9 @@ def load_checked_model(path: Path | str, dtype: torch.dtype, attention: str | No
 
     Raises `ConfigError` if its tensors do not match its configuration.
     """
-    model, _ = _load_pretrained(path, path, dtype=dtype, attn_implementation=attention)
+    model, _ = _load_pretrained(
+        path, path, dtype=dtype, attn_implementation=attention, local_files_only=must_load_from_cache(path)
+    )
     return model
 
 
@@ -121,6 +123,11 @@ def translate_loading_errors(path: Path | str) -> Iterator[None]:
         reason = str(error).strip().partition("\n")[0].rstrip(".")
         if isinstance(error, OSError | ValueError) and not _has_config_file(path):
             raise ConfigError(f"no model at {path}: {reason}") from error
+        if isinstance(error, OSError) and must_load_from_cache(path):
+            raise MissingError(
+                f"the cached copy of {path} is incomplete ({reason}): run the command again with access to the "
+                "Hugging Face Hub"
+            ) from error
         raise ConfigError(
             f"transformers {transformers.__version__} cannot load the model at {path} ({type(error).__name__}: "
             f"{reason}). Check the model's files, and your packages with `pip check`"

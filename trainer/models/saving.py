@@ -14,6 +14,7 @@ from transformers import AutoTokenizer, GenerationConfig, PreTrainedModel, PreTr
 from transformers.utils import cached_file
 
 from minrl.core.files import translate_disk_errors
+from minrl.trainer.config.hub import must_load_from_cache
 from minrl.trainer.config.machine import ADAPTER_DIR
 from minrl.trainer.models.adapter_names import rename_adapter_for_base
 from minrl.trainer.models.adapter_weights import check_tensor_names
@@ -78,7 +79,9 @@ def copy_base_model_files(base: Path | str, policy: Path) -> None:
     if (policy / ADAPTER_DIR).is_dir():
         rename_adapter_for_base(base_folder, policy / ADAPTER_DIR)
     others = [file.name for pattern in OTHER_FILES for file in base_folder.glob(pattern)]
-    tokenizer: PreTrainedTokenizerBase = AutoTokenizer.from_pretrained(base, trust_remote_code=False)
+    tokenizer: PreTrainedTokenizerBase = AutoTokenizer.from_pretrained(
+        base, trust_remote_code=False, local_files_only=must_load_from_cache(base)
+    )
     vocabulary = [name for name in tokenizer.vocab_files_names.values() if (base_folder / name).is_file()]
     for name in {GENERATION_CONFIG_FILE, *TOKENIZER_FILES, *vocabulary, *others}:
         if (base_folder / name).is_file():
@@ -105,7 +108,9 @@ def save_chat_template(policy: Path, template: str | None) -> None:
 
 def resolve_model_folder(base: Path | str) -> Path:
     """The folder of a model. For a hub name, this is its copy in the cache."""
-    return Path(base) if Path(base).is_dir() else Path(str(cached_file(base, "config.json"))).parent
+    if Path(base).is_dir():
+        return Path(base)
+    return Path(str(cached_file(base, "config.json", local_files_only=must_load_from_cache(base)))).parent
 
 
 @contextmanager

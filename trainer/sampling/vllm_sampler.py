@@ -26,12 +26,14 @@ from minrl.core.seeds import derive_seed
 from minrl.core.values import join_truncated
 from minrl.trainer.config import RolloutConfig
 from minrl.trainer.config.device import update_peak_gpu_memory
+from minrl.trainer.config.hub import must_load_from_cache
 from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.models.adapter_weights import LoraAdapter, NamedWeights, pair_with_adapters
 from minrl.trainer.models.build import load_hf_config
 from minrl.trainer.models.eos_tokens import decode_response, get_eos_token_ids, read_generation_config
 from minrl.trainer.models.prompt_lengths import compute_length_limits, encode_prompts_within_limit, get_context_length
 from minrl.trainer.models.prompts import with_thinking_tags
+from minrl.trainer.models.saving import resolve_model_folder
 from minrl.trainer.rollout import Continuation, Problem, Rollout
 from minrl.trainer.sampling.multi_turn.stopping import make_stop_check
 from minrl.trainer.sampling.vllm_isolation import VllmIsolation, import_vllm_class
@@ -117,7 +119,7 @@ class VllmSampler:
         check_cpu_head_size(_head_dim(hf_config), on_cpu, of_toy=False)
         check_vllm_architecture(hf_config.architectures or ())
         options: dict[str, Any] = {
-            "model": str(base),
+            "model": str(resolve_model_folder(base) if must_load_from_cache(base) else base),
             "runner": "generate",  # rejects a model with another head now, not at the first prompt
             "dtype": str(dtype).removeprefix("torch."),
             "max_model_len": length,
