@@ -130,7 +130,10 @@ def _print_resource_estimates(
         return print_machine_plan(trials, to_run, machine, concurrency, submission.spec.price, console)
     needs = print_memory_needs(trials, missing, console)
     if to_run:
-        num_concurrent = compute_local_concurrency(to_run[0].config, concurrency)
+        limit = submission.find_memory_limit(to_run)
+        if limit is not None and limit.notice:
+            console.print(limit.notice, soft_wrap=True)
+        num_concurrent = compute_local_concurrency(to_run[0].config, limit.trials if limit else concurrency)
         print_disk_needs(to_run, needs, min(num_concurrent, len(to_run)), console)
         with warn_on_error("the time estimate"):
             _print_local_time_and_cost(to_run, needs, submission, console)

@@ -92,7 +92,7 @@ SWEEP_KEYS = {
     ),
     "concurrency": SweepKey(
         "2",
-        "Most trials at a time; default: as many as the resources allow.",
+        "Most trials at a time; default: as many as cores, GPUs and memory allow.",
         {
             "title": f"a whole number from 1 on, {MAX_TRIALS:,} at most",
             "type": ["integer", "null"],

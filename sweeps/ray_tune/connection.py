@@ -7,6 +7,8 @@ import logging
 import math
 import os
 import secrets
+import shlex
+import subprocess
 import sys
 import tempfile
 import threading
@@ -25,6 +27,7 @@ from minrl.core.errors import ConfigError, MachineError
 from minrl.core.host import available_cores
 from minrl.core.installation import format_install_command
 from minrl.core.signals import block_scheduler_signals
+from minrl.sweeps.ray_tune.process_starts import ProcessStartWatcher
 from minrl.sweeps.ray_tune.usage_stats import disable_usage_stats
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config import TrialConfig
@@ -175,7 +178,11 @@ def _start_local_ray(trials: Sequence[TrialConfig], concurrency: int | None) -> 
         # With the first, anyone in the network could read Ray's metrics. With the second, `uv run` would make Ray pack
         # the current folder for workers that can already read it.
         # Needed until tests/upstream/test_ray.py::test_loopback fails.
-        with _disable_ray_constant("ENABLE_RAY_CLUSTER"), _disable_ray_constant("RAY_ENABLE_UV_RUN_RUNTIME_ENV"):
+        with (
+            _disable_ray_constant("ENABLE_RAY_CLUSTER"),
+            _disable_ray_constant("RAY_ENABLE_UV_RUN_RUNTIME_ENV"),
+            _quote_commands_for_posix(),
+        ):
             ray.init(
                 address="local",
                 num_cpus=_count_needed_cpus(trials, concurrency) if trials else available_cores(),
@@ -234,6 +241,18 @@ def _disable_ray_constant(name: str) -> Iterator[None]:
         constants[name] = previous
 
 
+@contextmanager
+def _quote_commands_for_posix() -> Iterator[None]:
+    """Ray quotes the commands of its processes by the rules of Windows, which miss an apostrophe in a path."""
+    # Needed until tests/upstream/test_ray.py::test_quotes_of_commands fails.
+    for_windows = subprocess.list2cmdline
+    subprocess.list2cmdline = shlex.join  # type: ignore[assignment]
+    try:
+        yield
+    finally:
+        subprocess.list2cmdline = for_windows
+
+
 def _reset_auth_token_cache() -> None:
     """Clears Ray's cached token, because an earlier Ray of this process may have had another one."""
     with suppress(ImportError, AttributeError):  # private names, which only a process's second Ray needs
@@ -262,11 +281,22 @@ def _prepare_init_options() -> dict[str, Any]:
 
 
 def make_job_config() -> JobConfig:
-    """Keeps the current directory off the path of Ray's workers, if Ray still has the private argument for it."""
+    """Lets Ray's workers start from any folder, and keeps the current directory off their path."""
+    # Ray passes Python's path to bash without quotes.
+    # Needed until tests/upstream/test_ray.py::test_path_of_python fails.
+    python = shlex.quote(sys.executable)
+    runtime_env = None if python == sys.executable else {"py_executable": python}
     try:
-        return JobConfig(_py_driver_sys_path=WorkerSysPath())
-    except TypeError:
-        return JobConfig()
+        return JobConfig(runtime_env=runtime_env, _py_driver_sys_path=WorkerSysPath())
+    except TypeError:  # the second argument is private
+        return JobConfig(runtime_env=runtime_env)
+
+
+def watch_process_starts(address: str | None) -> ProcessStartWatcher:
+    """For the Ray that this process is connected to. Ray's client has no node, and so no log."""
+    node = import_module("ray._private.worker")._global_node
+    raylet_log = Path(os.devnull) if node is None else Path(node.get_logs_dir_path(), "raylet.err")
+    return ProcessStartWatcher(raylet_log, is_cluster=address is not None)
 
 
 class WorkerSysPath(list[str]):

@@ -92,7 +92,7 @@ def _run_with_progress(
         open_nonfatal_view(console, progress, "starting Ray", log.console if log else None) as view,
         mirror_trials_to_mlflow(mirrored.copy, queue.central_tracking),
     ):
-        schedule = JobSchedule(queue, bases, storage_sync)
+        schedule = JobSchedule(queue, bases, storage_sync, console)
 
         def on_tick() -> None:
             schedule.follow()
@@ -122,7 +122,7 @@ def _start_progress(queue: JobQueue, to_run: Sequence[PlannedTrial], console: Co
     """Prints the expected time, and saves it for other processes."""
     submission, record = queue.submission, queue.record
     expected_s = print_expected_time(submission, to_run, console)
-    concurrency = record.concurrency
+    concurrency = submission.choose_concurrency(to_run)
     if submission.address is None:
         with warn_on_error("the time estimate"):
             concurrency = compute_local_concurrency(to_run[0].config, concurrency, queue.jobs[to_run[0].directory].gpus)

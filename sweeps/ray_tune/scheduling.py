@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import time
 
-from minrl.core.host import available_cores
+from rich.console import Console
+
+from minrl.core.host import available_cores, read_host_memory
+from minrl.sweeps.planning.estimate.host_memory import find_memory_limit
 from minrl.sweeps.planning.ledger import FINISHED_STATES
 from minrl.sweeps.planning.trials import collect_base_model_configs
 from minrl.sweeps.progress.notifications import send_notification
@@ -25,11 +28,15 @@ class JobSchedule:
         errors: Those of failed trials, by the names of their folders.
     """
 
-    def __init__(self, queue: JobQueue, bases: BaseModelTraining, storage_sync: StorageSync | None) -> None:
+    def __init__(
+        self, queue: JobQueue, bases: BaseModelTraining, storage_sync: StorageSync | None, console: Console
+    ) -> None:
         self.queue = queue
         self.errors: dict[str, str] = {}
         self._bases, self._storage_sync = bases, storage_sync
-        self._cores = available_cores()
+        self._console = console
+        self._cores, self._memory = available_cores(), read_host_memory()  # before any trial takes its part
+        self._max_processes: int | None = None  # of trials and base models together, by the memory
         self._next_try_at = 0.0
         self._waiting: dict[str, float] = {}  # the earliest start of each job
         self._list_waiting_jobs()
@@ -57,7 +64,7 @@ class JobSchedule:
         """The first job that has room. On this machine, it has its GPUs, and Tune can start it at once."""
         queue = self.queue
         now = time.monotonic()
-        if now < self._next_try_at or len(queue.running) >= (queue.record.concurrency or float("inf")):
+        if now < self._next_try_at or self._is_full():
             return None
         free_cores = self._cores - sum(job.cpus for job in queue.running.values()) + CORES_TOLERANCE
         unavailable: set[tuple[float | None, int]] = set()
@@ -77,6 +84,7 @@ class JobSchedule:
             else:
                 del self._waiting[name]
                 self.errors.pop(name, None)
+                self._limit_base_models()
                 self._bases.add(queue.trials[name], started.code_folder, started.devices)
                 queue.report_waiting(lacks_gpus=False)
                 return started
@@ -87,6 +95,7 @@ class JobSchedule:
     def finish(self, name: str, error: str | None = None, needs_new_process: bool = False) -> None:
         """Records the end of a job. It waits again if a later submission wants more of it."""
         job = self.queue.finish(name)
+        self._limit_base_models()
         self._next_try_at = 0.0
         if name not in self.queue.jobs:
             return
@@ -100,6 +109,29 @@ class JobSchedule:
                 message = f"{sweep}: {job.identity.run_name} has failed: {error}"
                 send_notification(self.queue.submission.notify, sweep, message)
             self.errors[name] = error
+
+    def _is_full(self) -> bool:
+        num_running, concurrency = len(self.queue.running), self.queue.record.concurrency
+        if concurrency is not None:
+            return num_running >= concurrency
+        return self._max_processes is not None and num_running + self._bases.num_running >= self._max_processes
+
+    def _fit_into_memory(self) -> None:
+        """Limits the number of processes, unless the user or a cluster decides it."""
+        queue, limit = self.queue, None
+        if queue.record.concurrency is None and queue.submission.address is None:
+            limit = find_memory_limit([job.config for job in (*queue.running.values(), *self.waiting)], self._memory)
+        if limit is not None and limit.notice:
+            self._console.print(limit.notice, soft_wrap=True)
+        self._max_processes = None if limit is None else limit.trials
+        self._limit_base_models()
+
+    def _limit_base_models(self) -> None:
+        """One may always train, because the running trials may be waiting for it."""
+        if self._max_processes is None:
+            self._bases.max_running = self.queue.record.concurrency
+        else:
+            self._bases.max_running = max(1, self._max_processes - len(self.queue.running))
 
     def _is_resubmitted(self, job: TrialJob) -> bool:
         return job.submission != self.queue.record.name
@@ -116,6 +148,7 @@ class JobSchedule:
         names = [name for name in queue.jobs if name not in queue.running and not self._is_finished(name)]
         self._waiting = dict.fromkeys(names, 0.0)
         self._next_try_at = 0.0
+        self._fit_into_memory()
         if self._storage_sync is not None:
             self._storage_sync.with_base_models(collect_base_model_configs(queue.trials[name] for name in names))
         for name in names:

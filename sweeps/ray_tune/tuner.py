@@ -9,8 +9,10 @@ from __future__ import annotations
 import itertools
 import pickle
 import tempfile
+import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +22,7 @@ from ray.exceptions import OutOfMemoryError, RayActorError
 from ray.tune import Callback, Stopper
 from ray.tune.search import Searcher
 
-from minrl.sweeps.ray_tune.connection import connect_to_ray
+from minrl.sweeps.ray_tune.connection import connect_to_ray, watch_process_starts
 from minrl.sweeps.ray_tune.ranks import make_placement_group
 from minrl.sweeps.ray_tune.scheduling import JobSchedule
 from minrl.sweeps.ray_tune.trial import SweepTrainable
@@ -68,19 +70,10 @@ def _treat_oom_as_actor_death() -> Iterator[None]:
 def _build_tuner(schedule: JobSchedule, on_tick: Callable[[], None], scratch: str) -> tune.Tuner:
     reuse_actors = not any(job.needs_new_process for job in schedule.waiting)
 
-    def get_resources(config: Mapping[str, Any]) -> tune.PlacementGroupFactory:
-        job: TrialJob = config["job"]
-        group = make_placement_group(job.config, 0 if job.devices else job.gpus)
-        if not (reuse_actors and job.needs_new_process):
-            return group
-        # Tune reuses a process only for equal resources. So a job that came later asks for a few bytes more.
-        bundles = [{**bundle, "memory": config["number"]} for bundle in group.bundles]
-        return tune.PlacementGroupFactory(bundles, strategy=group.strategy)
-
     watcher = _TrialWatcher(schedule, on_tick)
     searcher = _JobSearcher(schedule, on_tick, reuse_actors)
     return tune.Tuner(
-        tune.with_resources(SweepTrainable, get_resources),
+        tune.with_resources(SweepTrainable, partial(_request_resources, reuses_processes=reuse_actors)),
         tune_config=tune.TuneConfig(search_alg=searcher, num_samples=-1, reuse_actors=reuse_actors),
         run_config=tune.RunConfig(
             name="sweep",
@@ -92,6 +85,17 @@ def _build_tuner(schedule: JobSchedule, on_tick: Callable[[], None], scratch: st
             checkpoint_config=tune.CheckpointConfig(checkpoint_at_end=False),
         ),
     )
+
+
+def _request_resources(config: Mapping[str, Any], reuses_processes: bool) -> tune.PlacementGroupFactory:
+    """What Tune reserves for a job. On this machine, the job already has its GPUs."""
+    job: TrialJob = config["job"]
+    group = make_placement_group(job.config, 0 if job.devices else job.gpus)
+    if not (reuses_processes and job.needs_new_process):
+        return group
+    # Tune reuses a process only for equal resources. So a job that came later asks for a few bytes more.
+    bundles = [{**bundle, "memory": config["number"]} for bundle in group.bundles]
+    return tune.PlacementGroupFactory(bundles, strategy=group.strategy)
 
 
 class _JobSearcher(Searcher):  # type: ignore[misc]  # Ray ships no types
@@ -133,6 +137,7 @@ class _TrialWatcher(Callback):  # type: ignore[misc]
     def __init__(self, schedule: JobSchedule, on_tick: Callable[[], None]) -> None:
         self.stop = schedule.queue.stop
         self.running: set[str] = set()
+        self._starts = watch_process_starts(schedule.queue.submission.address)
         self._schedule, self._on_tick = schedule, on_tick
 
     def __reduce__(self) -> tuple[type[Callback], tuple[()]]:
@@ -149,6 +154,7 @@ class _TrialWatcher(Callback):  # type: ignore[misc]
 
     def on_step_end(self, iteration: int, trials: list[Any], **info: Any) -> None:
         self._on_tick()
+        self._starts.check(len(self._schedule.queue.running), len(self.running), time.monotonic())
 
     def on_trial_start(self, iteration: int, trials: list[Any], trial: Any, **info: Any) -> None:
         self.running.add(trial.trial_id)

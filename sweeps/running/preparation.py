@@ -13,15 +13,17 @@ from rich.console import Console
 from minrl.core.code_copy import differs_from_file
 from minrl.core.durations import format_duration
 from minrl.core.errors import ConfigError
+from minrl.core.host import read_host_memory
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
 from minrl.sweeps.file.changes import ALL_TRIALS, TrialSelection, select_variants
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.code import attach_code, run_from_copy
 from minrl.sweeps.planning.earlier_trials import adopt_earlier_trials
+from minrl.sweeps.planning.estimate.host_memory import MemoryLimit, find_memory_limit
 from minrl.sweeps.planning.estimate.needs import estimate_local_seconds
 from minrl.sweeps.planning.kept_code import find_kept_code
-from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, read_trial_rows
+from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_trial_rows
 from minrl.sweeps.planning.recorded_settings import (
     SubmittedInputs,
     apply_recorded_settings,
@@ -182,8 +184,21 @@ class Submission:
 
     def estimate_seconds(self, trials: Sequence[PlannedTrial]) -> float | None:
         """How long these trials will take on this machine, from earlier trials; None if unknown, as on a cluster."""
-        concurrency = self.concurrency or self.spec.concurrency
-        return None if self.address else estimate_local_seconds(trials, self.runs_dir, concurrency)
+        return None if self.address else estimate_local_seconds(trials, self.runs_dir, self.choose_concurrency(trials))
+
+    def choose_concurrency(self, trials: Sequence[PlannedTrial]) -> int | None:
+        """The user's limit on concurrent trials, or else that of the memory."""
+        limit = self.find_memory_limit(trials)
+        return limit.trials if limit else self.concurrency or self.spec.concurrency
+
+    def find_memory_limit(self, trials: Sequence[PlannedTrial]) -> MemoryLimit | None:
+        """None on a cluster, and if the user has chosen the concurrency."""
+        if self.address or self.concurrency or self.spec.concurrency:
+            return None
+        memory = read_host_memory()
+        if any(row.state is TrialState.running for row in self.read_rows(trials)):
+            memory = memory._replace(available=memory.limit)  # these trials already have their part of it
+        return find_memory_limit([trial.config for trial in trials], memory)
 
     def describe_time(self, trials: Sequence[PlannedTrial], seconds: float) -> str:
         """``it takes about 5 min here``, for `trials` that take this many `seconds`."""

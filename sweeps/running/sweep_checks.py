@@ -76,7 +76,7 @@ def find_machine_problems(submission: Submission, trials: Sequence[PlannedTrial]
 
 def count_concurrent_trials(submission: Submission, trials: Sequence[PlannedTrial]) -> int:
     """How many of these trials will run at the same time. If that is unknown, the user's limit, or else one."""
-    concurrency = submission.concurrency or submission.spec.concurrency
+    concurrency = submission.choose_concurrency(trials)
     if not submission.address:
         with warn_on_error("the estimate of concurrent trials"):
             concurrency = compute_local_concurrency(trials[0].config, concurrency)

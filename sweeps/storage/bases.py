@@ -42,13 +42,21 @@ class BaseModelTraining:
     They start in the order of the trials, as many at once as there are cores (or reserved GPUs), so that the
     first trials can run while other base models are trained. Trials do not train them: if two trials waited for one
     base model and the first was stopped, the second would have to start from the beginning.
+
+    Attributes:
+        max_running: A further limit on the number of processes.
     """
 
     def __init__(self, bases_dir: Path) -> None:
+        self.max_running: int | None = None
         self._waiting: deque[BaseModelJob] = deque()
         self._bases_dir = bases_dir
         self._running: dict[str, tuple[BaseProcess, Connection]] = {}
         self._progress_by_model: dict[str, float] = {}
+
+    @property
+    def num_running(self) -> int:
+        return len(self._running)
 
     def add(self, trial: PlannedTrial, code_folder: Path | None = None, devices: Sequence[str] = ()) -> None:
         """Trains the trial's base model if it is missing. See `TrialJob` for `code_folder` and `devices`."""
@@ -89,6 +97,8 @@ class BaseModelTraining:
 
     def _start_waiting_models(self) -> None:
         while self._waiting and len(self._running) < _compute_max_concurrency(self._waiting[0]):
+            if self.max_running is not None and self.num_running >= self.max_running:
+                return
             job = self._waiting.popleft()
             receiver, sender = multiprocessing.Pipe(duplex=False)
             process = multiprocessing.get_context("spawn").Process(

@@ -14,11 +14,14 @@ from rich.console import Console
 
 from minrl.core.durations import format_duration
 from minrl.core.errors import ConfigError
+from minrl.core.host import available_cores, read_host_memory
+from minrl.sweeps.planning.estimate.host_memory import find_memory_limit
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger, require_sweep
 from minrl.sweeps.running.repair.leftovers import lock_sweep
 from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.torch_packages import check_torch_packages
 from minrl.trainer.custom_code.approved_hashes import TASK_CODE_KEY
 from minrl.trainer.custom_code.loading import get_code_search_folder
 from minrl.trainer.custom_code.task_loading import close_task, load_task
@@ -149,9 +152,14 @@ def _run_evaluation_jobs(
     """Evaluates the trials, and returns how many failed. Each failure is printed with its reason."""
     import ray  # only here, because an evaluated sweep should not wait for Ray
 
-    from minrl.sweeps.ray_tune.connection import connect_to_ray  # as above
+    from minrl.sweeps.ray_tune.connection import connect_to_ray, watch_process_starts  # as above
 
     configs = [TrialRecord(job.path).config() for job in jobs]
+    if address is None:
+        check_torch_packages()
+        if concurrency is None and (limit := find_memory_limit(configs, read_host_memory())) and limit.notice:
+            console.print(limit.notice, soft_wrap=True)
+            concurrency = limit.trials
     num_errors = 0
     started_at = time.monotonic()
     with connect_to_ray(address, stop, configs, concurrency), console.status("starting Ray") as status:
@@ -160,11 +168,13 @@ def _run_evaluation_jobs(
         evaluate = ray.remote(max_retries=1, max_calls=max_calls)(run_evaluation_job)
         waiting = list(zip(jobs, rows, configs, strict=True))
         running: dict[ray.ObjectRef, TrialRow] = {}
-        num_done = 0
+        num_done, starts = 0, watch_process_starts(address)
         while waiting or running:
             while waiting and len(running) < (concurrency or len(jobs)):
                 job, row, config = waiting.pop(0)
                 running[evaluate.options(**_get_ray_resources(config)).remote(job)] = row
+            if not num_done:
+                starts.check_failures(min(len(running), available_cores()))
             ready, _ = ray.wait(list(running), timeout=POLL_S)
             for future in ready:
                 row = running.pop(future)

@@ -69,6 +69,8 @@ def recorded(job: TrialJob) -> None:
 class NoBases:
     """`sweeps.storage.bases.BaseModelTraining` for trials that start from nothing."""
 
+    num_running = 0
+
     def __init__(self, bases_dir: Path) -> None:
         self.bases_dir = bases_dir
 

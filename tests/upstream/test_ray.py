@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import json
 import os
 import subprocess
@@ -234,3 +235,18 @@ def test_job_port(tmp_path: Path) -> None:
             assert "No available agent" in last_line(SUBMIT.replace("PORT", str(port)), tmp_path, **SIGNED)
     finally:
         local.communicate("\n")
+
+
+def test_path_of_python(monkeypatch):
+    """`sweeps.ray_tune.connection.make_job_config` quotes it."""
+    from ray._private.runtime_env.context import Language, RuntimeEnvContext
+
+    commands = []
+    monkeypatch.setattr(os, "execvp", lambda file, args: commands.append(args))
+    RuntimeEnvContext(py_executable="/My Projects/python").exec_worker([], Language.PYTHON)
+    assert commands == [["bash", "-c", "exec /My Projects/python"]]
+
+
+def test_quotes_of_commands():
+    """`sweeps.ray_tune.connection._quote_commands_for_posix` replaces this function."""
+    assert "subprocess.list2cmdline(start_worker_command)" in inspect.getsource(ray._private.services.start_raylet)

@@ -240,11 +240,8 @@ def _find_hub_cache_shortage(download_bytes: float) -> Iterator[MachineFinding]:
 
 
 def _find_memory_shortage(workload: Workload) -> Iterator[MachineFinding]:
-    per_trial, limit = (
-        max(map(_estimate_host_bytes, _unique_ignoring_seeds(workload.configs))),
-        read_host_memory().limit,
-    )
-    if workload.together * per_trial > limit:
+    per_trial, limit = estimate_largest_host_bytes(workload.configs), read_host_memory().limit
+    if per_trial is not None and workload.together * per_trial > limit:
         remedy = f"add --concurrency {int(limit // per_trial)}" if per_trial <= limit else "use a larger machine"
         yield MachineFinding(
             "memory",
@@ -252,6 +249,13 @@ def _find_memory_shortage(workload: Workload) -> Iterator[MachineFinding]:
             f"of host memory, and this machine allows {format_bytes(limit)}: {remedy}",
             is_fatal=False,
         )
+
+
+def estimate_largest_host_bytes(configs: Sequence[TrialConfig]) -> float | None:
+    """The host memory of the largest trial. None for a custom trainer, and for a model of unknown size."""
+    if not configs or configs[0].program.command is not None or not _fetch_model_configs(configs):
+        return None
+    return max(map(_estimate_host_bytes, _unique_ignoring_seeds(configs)))
 
 
 def _estimate_host_bytes(config: TrialConfig) -> float:

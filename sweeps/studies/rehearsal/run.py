@@ -17,6 +17,7 @@ from minrl.core.host import read_host_memory
 from minrl.core.locks import hold_file_lock
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import format_scalar, pluralize
+from minrl.sweeps.planning.estimate.host_memory import RAY_OOM_THRESHOLD, SWEEP_OVERHEAD_BYTES
 from minrl.sweeps.planning.estimate.needs import print_setting_warnings
 from minrl.sweeps.planning.estimate.totals import SweepTotals, forecast_sweep_totals
 from minrl.sweeps.planning.trials import PlannedTrial
@@ -46,8 +47,6 @@ from minrl.trainer.trial.preflight import check_task, make_preflight_checks
 from minrl.trainer.trial.rehearsal.job import ExhaustedMemory, RehearsalJob
 
 NEVER_CHECKED = "Ray, other machines, evaluations at their full size, and whether the model learns"
-RAY_OOM_THRESHOLD = 0.95  # share of the host's memory
-SWEEP_OVERHEAD_BYTES = 2**30  # of Ray's processes and the sweep's own
 MOSTLY_CUT_OFF, MOSTLY_WRONG = 0.5, 0.95  # shares from which the first step gets a warning
 
 

@@ -25,7 +25,6 @@ Start = Callable[..., Started]
 WriteSpec = Callable[..., Path]
 
 
-@pytest.mark.thorough
 def test_two_ranks_run_trial_after_trial_and_end_when_their_sweep_is_stopped_or_killed(
     tmp_path: Path,
     runs_dir: Path,

@@ -120,7 +120,6 @@ assert seen and not [process for process in seen if is_process_alive(process.pid
     assert "0.0.0.0:6379" in done.stdout
 
 
-@pytest.mark.thorough
 def test_ray_starts_after_one_that_had_another_token() -> None:
     """As in a notebook that has used Ray before."""
     earlier = """
@@ -141,7 +140,6 @@ del os.environ["RAY_AUTH_TOKEN"]
     assert done.returncode == 0, done.stderr
 
 
-@pytest.mark.thorough
 def test_ray_starts_again_if_its_agent_was_too_slow(tmp_path: Path, environment: dict[str, str]) -> None:
     """The first agent never reports its ports. Nothing of the first attempt may stay."""
     (tmp_path / "sitecustomize.py").write_text(f"""

@@ -62,7 +62,6 @@ def test_an_unreachable_address_fails_before_ray_connects(
         assert f"no cluster answers at --address {address}" in refused(minrl, tmp_path, "--address", address)
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 def test_a_port_of_something_else_is_no_cluster(
     minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], monkeypatch: pytest.MonkeyPatch
@@ -76,7 +75,6 @@ def test_a_port_of_something_else_is_no_cluster(
         )
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 def test_another_token_is_named_as_the_cause(
     minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], address: str, monkeypatch: pytest.MonkeyPatch
@@ -88,7 +86,6 @@ def test_another_token_is_named_as_the_cause(
     assert "rejects this machine's token: set RAY_AUTH_MODE" in refused(minrl, tmp_path, "--address", address)
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 def test_a_node_without_keys_to_the_storage_is_named(
     minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], address: str, monkeypatch: pytest.MonkeyPatch
@@ -102,7 +99,6 @@ def test_a_node_without_keys_to_the_storage_is_named(
         assert store.names() == [], "nothing is left there either"
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 def test_a_node_with_other_code_is_named(
     minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], address: str, monkeypatch: pytest.MonkeyPatch
@@ -119,7 +115,6 @@ def test_a_node_with_other_code_is_named(
         assert "cannot import minrl (it lacks minrl.trainer)" in refused(minrl, tmp_path, "--address", address)
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 def test_a_node_that_has_just_died_does_not_count(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Ray still lists it as alive, here for about 30 s."""

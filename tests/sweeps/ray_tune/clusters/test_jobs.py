@@ -55,7 +55,6 @@ def wait(until: Callable[[], bool]) -> None:
         time.sleep(0.2)
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 def test_a_sweep_continues_without_the_submitting_machine(
     tmp_path: Path,
@@ -117,7 +116,6 @@ def test_a_sweep_continues_without_the_submitting_machine(
     assert "done at step" in asked("logs")
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 def test_an_unknown_sweep_lists_the_submitted_ones(
     tmp_path: Path, server: str, monkeypatch: pytest.MonkeyPatch
