@@ -184,10 +184,11 @@ def main() -> None:
     from minrl.core.terminal import escape_terminal_output
 
     command = sys.argv[1] if len(sys.argv) > 1 else None
+    is_short_lived = command in _SHORT_LIVED_COMMANDS or "--dry-run" in sys.argv
     with (
         protect_output() if command in _TRAINING_COMMANDS else nullcontext(),
         escape_terminal_output(),
-        _reduce_garbage_collection() if command in _SHORT_LIVED_COMMANDS else nullcontext(),
+        _reduce_garbage_collection() if is_short_lived else nullcontext(),
     ):
         _run_app_and_report_errors()
 
@@ -223,6 +224,19 @@ def _add_manual_hint(message: str) -> str:
     return f"{message}. `minrl init docs` writes the manual" if page and not os.path.isfile(page[0]) else message
 
 
+@contextmanager
+def _explain_import_errors() -> Iterator[None]:
+    """Names a broken package behind an error of transformers, which only says which of its own modules has failed."""
+    try:
+        yield
+    except (ImportError, OSError):
+        if "transformers" in sys.modules:
+            from minrl.trainer.config.torch_packages import check_torch_packages
+
+            check_torch_packages()
+        raise
+
+
 def _run_app_and_report_errors() -> None:
     try:
         # These need only the standard library. In a clone without its links, importing the trainer is an error.
@@ -230,7 +244,7 @@ def _run_app_and_report_errors() -> None:
         from minrl.trainer.custom_code.loading import wrap_custom_code_errors
 
         warn_if_in_other_clone()
-        with wrap_custom_code_errors():
+        with _explain_import_errors(), wrap_custom_code_errors():
             app(prog_name="minrl")
     except ValueError as error:
         # Not above, because `minrl --help` needs none of the packages.

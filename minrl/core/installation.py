@@ -77,6 +77,10 @@ def format_install_command(package: str, *options: str) -> str:
     return _format_pip_command(*options, package)
 
 
+def format_uninstall_command(*packages: str) -> str:
+    return f"{_pip_prefix('uninstall')} {shlex.join(packages)}"
+
+
 def format_extra_install_command(extra: str) -> str:
     """The command that adds the packages of an extra, such as ``models``."""
     distribution = _find_minrl_distribution()
@@ -165,7 +169,7 @@ def _pip_source_arguments(distribution: Distribution | None, extra: str) -> list
 
 
 def _format_pip_command(*arguments: str) -> str:
-    return f"{_pip_install_prefix()} {shlex.join(arguments)}"
+    return f"{_pip_prefix('install')} {shlex.join(arguments)}"
 
 
 def _uv_tool_template() -> str | None:
@@ -177,16 +181,17 @@ def _uv_tool_template() -> str | None:
     return "uvx --from {} minrl" if in_cache else None
 
 
-def _pip_install_prefix() -> str:
+def _pip_prefix(action: str) -> str:
     """The command for pip of this interpreter. Names the interpreter unless `pip` in the shell is the same one."""
     python = shlex.quote(sys.executable)
     # Not importlib's find_spec: setuptools would conclude that pip is running, and could not be imported afterwards.
     if PathFinder.find_spec("pip") is None:  # as in an environment created by uv
         active = os.environ.get("VIRTUAL_ENV")
-        return "uv pip install" if active and _is_same_path(active, sys.prefix) else f"uv pip install --python {python}"
+        is_active = active and _is_same_path(active, sys.prefix)
+        return f"uv pip {action}" if is_active else f"uv pip {action} --python {python}"
     pip = shutil.which("pip")
     is_same_environment = pip is not None and _is_same_path(Path(pip).parent, Path(sys.executable).parent)
-    return "pip install" if is_same_environment else f"{python} -m pip install"
+    return f"pip {action}" if is_same_environment else f"{python} -m pip {action}"
 
 
 def _is_same_path(first: str | Path, second: str | Path) -> bool:

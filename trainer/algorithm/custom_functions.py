@@ -5,9 +5,11 @@ from __future__ import annotations
 import copy
 import dis
 import inspect
+import logging
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +19,8 @@ from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.preset_files import list_presets
 from minrl.trainer.custom_code.loading import import_custom_object
 from minrl.trainer.rollout import Group
+
+log = logging.getLogger(__name__)
 
 # A loss with a parameter of one of these names gets the setting's value, so that variants share it.
 CLIP_SETTINGS = ("clip_ratio_low", "clip_ratio_high", "clip_ratio_c")
@@ -172,3 +176,8 @@ def bind_function_params(
         if parameter.default is parameter.empty and key not in arguments:
             raise ConfigError(f"{label} needs {setting}_params.{key}: add {setting}_params.{key}=<value>")
     return CustomFunction(label, function, arguments)
+
+
+@cache  # a sweep checks each of its trials
+def warn_once(line: str) -> None:
+    log.warning("warning: %s", line)

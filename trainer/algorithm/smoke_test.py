@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import inspect
-import logging
 import sys
 import sysconfig
 import traceback
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import nullcontext, suppress
 from dataclasses import replace
-from functools import cache, partial
+from functools import partial
 from itertools import dropwhile
 from pathlib import Path
 from textwrap import shorten
@@ -27,6 +26,7 @@ from minrl.trainer.algorithm.custom_functions import (
     compute_custom_advantages,
     load_advantage_function,
     load_loss_function,
+    warn_once,
 )
 from minrl.trainer.algorithm.custom_loss import average_custom_metrics, call_loss_function
 from minrl.trainer.algorithm.fake_device import NUMPY_OPS, FakeDeviceMode
@@ -47,30 +47,28 @@ _LIBRARY_PATHS = (str(Path(__file__).parent), str(Path(torch.__file__).parents[1
 
 Result = TypeVar("Result")
 
-log = logging.getLogger(__name__)
 
-
-def check_custom_functions(algorithm: AlgorithmConfig, sizes: Iterable[int], on_gpu: bool = False) -> None:
+def check_custom_functions(algorithm: AlgorithmConfig, sizes: Iterable[int], on_gpu: bool = False) -> list[str]:
     """Raises a one-line `ConfigError` for a custom advantage or loss that cannot be used for training.
 
     sizes: the group size in training, then in evaluations, whose samples have advantages too.
     on_gpu: whether the trial asks for a GPU. Otherwise a loss that would fail there only causes a warning.
+
+    Logs the warnings, and returns them.
     """
     if algorithm.advantage is not None:
         _check_advantage(algorithm, list(dict.fromkeys(sizes)))
-    if algorithm.loss is not None:
-        function = load_loss_function(algorithm)
-        _check_loss(function)
-        mismatch = _describe_device_mismatch(function)
-        if mismatch is not None and on_gpu:
-            raise ConfigError(mismatch)
-        for line in filter(None, (mismatch, *_find_loss_warnings(function))):
-            warn_once(line)
-
-
-@cache  # a sweep checks each of its trials
-def warn_once(line: str) -> None:
-    log.warning("warning: %s", line)
+    if algorithm.loss is None:
+        return []
+    function = load_loss_function(algorithm)
+    _check_loss(function)
+    mismatch = _describe_device_mismatch(function)
+    if mismatch is not None and on_gpu:
+        raise ConfigError(mismatch)
+    warnings = [line for line in (mismatch, *_find_loss_warnings(function)) if line]
+    for line in warnings:
+        warn_once(line)
+    return warnings
 
 
 def _check_metric_names(function: CustomFunction, metrics: Iterable[str]) -> None:

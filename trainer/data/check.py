@@ -5,17 +5,19 @@ It imports torch only for a given model, whose tokenizer it needs.
 
 from __future__ import annotations
 
+import itertools
 import logging
 import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from minrl.core.errors import ConfigError
 from minrl.core.former import print_note_once
 from minrl.trainer.config import ModelConfig, TrialConfig, is_pretrained
+from minrl.trainer.config.check_cache import fingerprint_model_files, run_cached_check
 from minrl.trainer.config.hub import download_without_weights, find_cached_model_folder
 from minrl.trainer.config.machine import find_local_model_folder
 from minrl.trainer.custom_code.task_loading import data_path_parameters
@@ -110,7 +112,11 @@ def _check_problems(config: TrialConfig, task: Task, base: Path | None) -> Check
     if files is None and is_pretrained(config.model):
         notes.append("the lengths of the prompts are not checked yet, because the model's tokenizer is not available")
     else:
-        prompts = _check_prompts(config, task, files, training, evaluated)
+        # With several turns, the prompts also depend on the code of the tools.
+        if base is None and files is not None and not is_multi_turn_task(task, config.task):
+            prompts = _check_prompts_cached(config, task, files, list(training), evaluated)
+        else:
+            prompts = _check_prompts(config, task, files, training, evaluated)
         training = prompts.training
         notes += prompts.notes
     _require_enough_problems(config, task, len(training))
@@ -159,6 +165,40 @@ def _list_evaluated_problems(config: TrialConfig, task: Task, heldout: Sequence[
     seen = {(problem.id, problem.prompt) for problem in during_training}
     final = select_fixed_sample(heldout, settings.final_problems)
     return during_training + [problem for problem in final if (problem.id, problem.prompt) not in seen]
+
+
+def _check_prompts_cached(
+    config: TrialConfig, task: Task, files: Path, training: list[Problem], evaluated: list[Problem]
+) -> FilteredPrompts:
+    """`_check_prompts`, unless it has passed with the same prompts, limits and model. The cache holds positions."""
+    problems = [*training, *evaluated]
+
+    def check() -> dict[str, Any]:
+        prompts = _check_prompts(config, task, files, training, evaluated)
+        positions = {id(problem): position for position, problem in enumerate(problems)}
+        kept = set(map(id, prompts.training))
+        return {
+            "dropped": [position for position, problem in enumerate(training) if id(problem) not in kept],
+            "longest": prompts.longest,
+            "notes": list(prompts.notes),
+            "longest_training": [positions[id(problem)] for problem in prompts.longest_training],
+            "longest_heldout": [positions[id(problem)] for problem in prompts.longest_heldout],
+        }
+
+    rollout = config.rollout
+    limits = (rollout.max_prompt_length, rollout.max_response_length, config.evaluation.max_response_length)
+    inputs = itertools.chain(
+        (limits, config.model.template_arguments, len(training)), fingerprint_model_files(files), problems
+    )
+    result = run_cached_check("prompts", inputs, check)
+    dropped = set(result["dropped"])
+    return FilteredPrompts(
+        training=[problem for position, problem in enumerate(training) if position not in dropped],
+        longest=result["longest"],
+        notes=result["notes"],
+        longest_training=[problems[position] for position in result["longest_training"]],
+        longest_heldout=[problems[position] for position in result["longest_heldout"]],
+    )
 
 
 def _check_prompts(

@@ -1,6 +1,7 @@
 """Checks that run before a trial writes anything.
 
-Imports torch only for a trial that asks for a GPU, or has a given model or custom code.
+Imports torch only for a trial that asks for a GPU, or has a given model or custom code. The checks of a model
+that has not changed are not repeated (`trainer.config.check_cache`).
 """
 
 from __future__ import annotations
@@ -14,8 +15,14 @@ from pathlib import Path
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.former import print_note_once
 from minrl.trainer.algorithm.advantage import NO_SCORES_HINT
-from minrl.trainer.algorithm.custom_functions import load_advantage_function, load_loss_function, load_step_function
+from minrl.trainer.algorithm.custom_functions import (
+    load_advantage_function,
+    load_loss_function,
+    load_step_function,
+    warn_once,
+)
 from minrl.trainer.config import ModelConfig, TrialConfig, is_pretrained
+from minrl.trainer.config.check_cache import fingerprint_model_files, run_cached_check
 from minrl.trainer.config.choices import GeneratorBackend, Reward
 from minrl.trainer.config.compose import flatten_config
 from minrl.trainer.config.hub import find_cached_model_folder
@@ -29,9 +36,11 @@ from minrl.trainer.config.machine import (
 from minrl.trainer.config.model import parse_variant_at_step
 from minrl.trainer.config.run_names import RunDescription, build_run_description
 from minrl.trainer.config.schema import custom_function_names
+from minrl.trainer.config.torch_packages import check_torch_packages
 from minrl.trainer.custom_code.loading import wrap_custom_code_errors
 from minrl.trainer.custom_code.task_loading import close_task, data_path_parameters, load_task
 from minrl.trainer.custom_code.task_protocols import GradingTask, Task
+from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
 from minrl.trainer.data.check import TOY_MODEL_LABEL, check_data, find_model_files
 from minrl.trainer.data.heldout_sample import select_validation_problems
 from minrl.trainer.models.config_files import (
@@ -77,18 +86,28 @@ def check_model_trainable(config: TrialConfig, passed: set[str]) -> None:
     if cache_key in passed:
         return
     if (folder := _find_config_folder(config.model.path)) is not None:
-        from minrl.trainer.models.model_check import check_pretrained_model  # only here, because it brings torch
-
-        for note in check_pretrained_model(
-            folder, config, is_download=find_local_model_folder(config.model.path) is None
-        ):
+        is_download = find_local_model_folder(config.model.path) is None
+        inputs = (config.model, config.engine, is_download, *fingerprint_model_files(folder))
+        for note in run_cached_check("model", inputs, partial(_check_policy, folder, config, is_download)):
             print_note_once(note)
     for path in config.model.others.values():
         if parse_variant_at_step(path) is None and (folder := _find_config_folder(path)) is not None:
-            from minrl.trainer.models.model_check import inspect_available_files
-
-            inspect_available_files(folder, is_download=find_local_model_folder(path) is None)
+            is_download = find_local_model_folder(path) is None
+            check = partial(_check_frozen_model, folder, is_download)
+            run_cached_check("frozen-model", (is_download, *fingerprint_model_files(folder)), check)
     passed.add(cache_key)
+
+
+def _check_policy(folder: Path, config: TrialConfig, is_download: bool) -> list[str]:
+    from minrl.trainer.models.model_check import check_pretrained_model  # only here, because it brings torch
+
+    return check_pretrained_model(folder, config, is_download)
+
+
+def _check_frozen_model(folder: Path, is_download: bool) -> None:
+    from minrl.trainer.models.model_check import inspect_available_files  # as above
+
+    inspect_available_files(folder, is_download)
 
 
 def _find_config_folder(path: str | None) -> Path | None:
@@ -174,19 +193,32 @@ def check_custom_algorithm(config: TrialConfig) -> None:
         load_step_function(algorithm)
     if not custom_function_names(config).keys() - {"algorithm.step"} and not optim.optimizer_params:
         return
+    check = partial(_try_custom_functions, config)
+    if custom_function_names(config).keys() & dict(list_custom_code_settings(config)).keys():
+        warnings = check()  # the user's code may read anything, so no result of it is kept
+    else:
+        optimizer = replace(optim, lr=0.0)  # the most frequent edit changes no check
+        inputs = (algorithm, optimizer, config.rollout.n, config.evaluation.k, config.resources.gpus)
+        warnings = run_cached_check("method", inputs, check)
+    for line in warnings:
+        warn_once(line)
+
+
+def _try_custom_functions(config: TrialConfig) -> list[str]:
+    """Calls the functions on small inputs, and returns warnings."""
     # Imported here, because they bring torch.
-    from minrl.trainer.algorithm.smoke_test import check_custom_functions, warn_once
+    from minrl.trainer.algorithm.smoke_test import check_custom_functions
     from minrl.trainer.custom_code.isolation import SideEffectMonitor
     from minrl.trainer.engines.optimizers import load_optimizer_factory
 
-    load_optimizer_factory(optim)
+    algorithm = config.algorithm
+    load_optimizer_factory(config.optim)
     for name, load in ((algorithm.advantage, load_advantage_function), (algorithm.loss, load_loss_function)):
         if name is not None:
             load(algorithm)  # before the watch begins
     monitor = SideEffectMonitor(config)
-    check_custom_functions(algorithm, (config.rollout.n, config.evaluation.k), config.resources.gpus > 0)
-    for line in monitor.warnings():
-        warn_once(line)
+    warnings = check_custom_functions(algorithm, (config.rollout.n, config.evaluation.k), config.resources.gpus > 0)
+    return [*warnings, *monitor.warnings()]
 
 
 @dataclass(frozen=True)
@@ -290,6 +322,7 @@ def make_preflight_checks(runs_dir: Path | None) -> PreflightChecks:
     task = partial(check_task, passed=set())
     weights = partial(check_model_trainable, passed=set())
     return (
+        lambda config: check_torch_packages(),
         check_vllm_installed,
         check_peft_installed,
         check_wandb_installed,

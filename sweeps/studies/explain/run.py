@@ -35,7 +35,7 @@ from minrl.sweeps.studies.explain.variants import (
     find_unsupported_reason,
     list_unobservable_differences,
 )
-from minrl.trainer.algorithm.smoke_test import warn_once
+from minrl.trainer.algorithm.custom_functions import warn_once
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.config.machine import resolve_frozen_model_path

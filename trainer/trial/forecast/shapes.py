@@ -11,8 +11,8 @@ import atexit
 import json
 import tempfile
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
-from functools import cache
+from dataclasses import asdict, dataclass, replace
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +20,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path
 from minrl.core.values import read_yaml
 from minrl.trainer.config import ModelConfig
+from minrl.trainer.config.check_cache import run_cached_check
 from minrl.trainer.config.choices import Architecture
 from minrl.trainer.config.hub import download_model_config, find_cached_file
 from minrl.trainer.config.preset_files import PRESETS_DIR
@@ -170,17 +171,26 @@ def _model_presets_by_path() -> dict[str, Mapping[str, Any]]:
 
 
 def count_parameters_on_meta(model: ModelConfig) -> int:
-    """The number of parameters, from building the model without weights. Imports torch and transformers."""
+    """The number of parameters, from building the model without weights. The first time, this imports torch."""
+    file = find_model_config_file(model.path)
+    inputs = [model if file is None else file.read_bytes()]
+    return run_cached_check("parameters", inputs, partial(_count_meta_parameters, model, file))
+
+
+def _count_meta_parameters(model: ModelConfig, file: Path | None) -> int:
     from minrl.trainer.models.build import build_hf_config
     from minrl.trainer.models.loading import build_meta_model, load_hf_config
 
-    file = find_model_config_file(model.path)
     shape = build_hf_config(model, model.vocab_size or TOY_VOCAB_SIZE) if file is None else load_hf_config(file)
     return sum(parameter.numel() for parameter in build_meta_model(shape).parameters())
 
 
 @cache
 def _shape_from_meta_model(file: Path, modified_ns: int) -> DecoderShape:
+    return DecoderShape(**run_cached_check("shape", [file.read_bytes()], lambda: asdict(_measure_meta_model(file))))
+
+
+def _measure_meta_model(file: Path) -> DecoderShape:
     """The shape of a model of another family, which is built on the meta device.
 
     transformers knows where each family keeps its sizes, and the defaults of those that config.json leaves out.
