@@ -25,49 +25,57 @@ from tests.in_process import run_minrl
 
 ROOT = Path(__file__).parent.parent
 
-# Files whose long tests take more than 20 s together, in the order of their time.
+# Files whose long tests take more than a minute together, roughly in the order of their time.
 LONGEST = (
     "test_main_path.py",
+    "test_documented.py",
+    "test_traced.py",
+    "test_model_families.py",
     "test_simulated_gpu.py",
     "test_at_paper_scale.py",
-    "test_formulas.py",
-    "test_model_families.py",
-    "test_frozen_weights.py",
-    "test_processes.py",
+    "test_fields.py",
     "test_deepspeed.py",
-    "test_rehearsal.py",
-    "test_notebooks.py",
-    "test_training.py",
+    "test_formulas.py",
     "test_slurm.py",
-    "test_page.py",
+    "test_rehearsal.py",
+    "test_one_estimator.py",
     "test_network.py",
-    "test_interrupt.py",
-    "test_sweep.py",
-    "test_tune.py",
-    "test_ray.py",
-    "test_ui.py",
+    "test_fused_kernels.py",
     "test_jobs.py",
-    "test_ranks.py",
-    "test_shared_folder.py",
-    "test_gpu_report.py",
-    "test_starting.py",
-    "test_common_latex.py",
-    "test_vllm_run.py",
-    "test_workers_with_a_command.py",
+    "test_processes.py",
+    "test_notebooks.py",
+    "test_frozen_weights.py",
+    "test_explain.py",
+    "test_sweep.py",
+    "test_interrupt.py",
     "test_worker.py",
-    "test_checks.py",
+    "test_ray.py",
+    "test_ranks.py",
+    "test_reevaluation.py",
+    "test_page.py",
+    "test_process_starts.py",
+    "test_tuner.py",
     "test_vllm_sweep.py",
-    "test_live.py",
-    "test_stored_runs.py",
+    "test_starting.py",
+    "test_checks.py",
+    "test_shared_folder.py",
+    "test_training.py",
+    "test_run.py",
+    "test_custom_rewards.py",
+    "test_broken_displays.py",
+    "test_train.py",
+    "test_vllm_run.py",
+    "test_tune.py",
     "test_object_storage.py",
-    "test_distributed.py",
 )
 
-CORE_PATHS = {
-    ROOT / "tests" / line
-    for line in (ROOT / "tests" / "core_tests.txt").read_text().splitlines()
-    if line and not line.startswith("#")
-}
+
+def _read_test_list(name: str) -> list[str]:
+    return [line for line in (ROOT / "tests" / name).read_text().splitlines() if line and not line.startswith("#")]
+
+
+CORE_PATHS = {ROOT / "tests" / line for line in _read_test_list("core_tests.txt")}
+THOROUGH_RULES = _read_test_list("thorough_tests.txt")
 NOT_FAST = {"long", "deepspeed", "upstream", "vllm", "postgres", "chaos", "gpu", "fetch", "machines"}
 
 MARK = re.compile(r"pytest\.mark\.(\w+)")
@@ -80,6 +88,14 @@ os.environ[SYSTEM_METRICS_VARIABLE] = "false"
 frozen_modules = 0  # how many there were when the garbage collector last looked at them
 
 Minrl = Callable[..., subprocess.CompletedProcess[str]]
+
+
+@pytest.fixture(autouse=True, scope="session")
+def without_cached_checks() -> Generator[None, None, None]:
+    """Tests in this process patch what the checks call, which the cache cannot know. Their subprocesses do use it."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("minrl.trainer.config.check_cache.find_results_folder", lambda: None)
+        yield
 
 
 @pytest.fixture
@@ -184,13 +200,26 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     possible = [of_all, *([*of_all, name] for name in {*MARK.findall(text)}), MARK.findall(text)]
     if _is_core_file(collection_path):
         possible.append([*of_all, "core"])
+    possible += [[*marks, "thorough"] for marks in possible if not NOT_FAST.isdisjoint(marks)]
     selects = Expression.compile(config.option.markexpr).evaluate
     return None if any(selects(lambda name, marks=marks: name in marks) for marks in possible) else True
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    if _is_core_file(item.path) and NOT_FAST.isdisjoint(mark.name for mark in item.iter_markers()):
+    is_fast = NOT_FAST.isdisjoint(mark.name for mark in item.iter_markers())
+    if is_fast and _is_core_file(item.path):
         item.add_marker(pytest.mark.core)
+    if not is_fast and is_listed_as_thorough(item.nodeid.removeprefix("tests/")):
+        item.add_marker(pytest.mark.thorough)
+
+
+def is_listed_as_thorough(test: str) -> bool:
+    """The last line of thorough_tests.txt that matches decides."""
+    for rule in reversed(THOROUGH_RULES):
+        name = rule.removeprefix("!")
+        if test == name or test.startswith((f"{name}/", f"{name}::", f"{name}[")):
+            return not rule.startswith("!")
+    return False
 
 
 @cache

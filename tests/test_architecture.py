@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import CORE_PATHS
+from tests.conftest import CORE_PATHS, THOROUGH_RULES, is_listed_as_thorough
 
 ROOT = Path(__file__).parent.parent
 PACKAGES = ("minrl/core", "trainer", "analysis", "sweeps", "dashboards", "minrl/api", "minrl/cli")
@@ -259,3 +259,19 @@ def test_the_listed_core_tests_exist() -> None:
     """`make test` would silently lose a renamed file."""
     assert CORE_PATHS
     assert [path for path in CORE_PATHS if not path.exists()] == []
+
+
+def test_the_tests_in_the_rules_of_ci_exist() -> None:
+    for rule in THOROUGH_RULES:
+        path, _, test = rule.removeprefix("!").partition("::")
+        assert (ROOT / "tests" / path).exists(), rule
+        assert not test or f"def {test.partition('[')[0]}(" in (ROOT / "tests" / path).read_text(), rule
+        assert is_listed_as_thorough(rule.removeprefix("!")) is not rule.startswith("!"), rule
+
+
+def test_ci_runs_all_tests_of_the_scheduler() -> None:
+    names = ("sweep", "interrupt", "starting", "slurm", "shared_folder", "object_storage", "workers_with_a_command")
+    folders = sources("tests/sweeps/ray_tune", "tests/sweeps/running", "tests/sweeps/changing")
+    for file in (*folders, *(ROOT / f"tests/sweeps/test_{name}.py" for name in names)):
+        assert "mark.thorough" not in file.read_text(), file
+        assert not is_listed_as_thorough(str(file.relative_to(ROOT / "tests"))), file

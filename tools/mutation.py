@@ -1,4 +1,4 @@
-"""Changes one operator, constant, argument or statement of the numbers' code at a time: do its tests fail?
+"""Changes one operator, constant, argument or statement of the core's code at a time: do its tests fail?
 
     python -m tools.mutation [--sample 400] [--seed 0] [MODULE[:LINE] ...]
 
@@ -54,6 +54,7 @@ NEVER_RELOADED = (
 MARKS = "not (long or vllm or deepspeed or postgres or chaos or gpu or fetch or machines or upstream)"
 ALGORITHM, ENGINES = "tests/trainer/algorithm/test_", "tests/trainer/engines/test_"
 MEASURES, STATISTICS, CLAIMS = (f"tests/analysis/{name}/test_" for name in ("measures", "statistics", "claims"))
+RAY_TUNE = "tests/sweeps/ray_tune/test_"
 TESTS = {  # module: files of its tests, the nearest first
     "trainer/loop.py": ["tests/trainer/test_loop.py"],
     "trainer/step/rollout_metrics.py": ["tests/trainer/step/test_rollout_metrics.py"],
@@ -75,6 +76,10 @@ TESTS = {  # module: files of its tests, the nearest first
         *(f"{ENGINES}{name}.py" for name in ("forward_backward", "tis", "custom_loss", "lora", "torch_engine")),
         f"{ALGORITHM}preference_pairs.py",
     ],
+    "sweeps/ray_tune/scheduling.py": [f"{RAY_TUNE}scheduling.py"],
+    "sweeps/ray_tune/tuner.py": [f"{RAY_TUNE}tune_requests.py"],
+    "sweeps/running/gpus.py": ["tests/sweeps/running/test_gpus.py"],
+    "analysis/figures/paper_figures.py": ["tests/analysis/figures/test_paper_figures.py"],
     "analysis/measures/endpoints.py": [f"{MEASURES}endpoints.py", f"{MEASURES}saturation.py"],
     "analysis/measures/histories.py": [f"{MEASURES}endpoints.py"],
     "analysis/statistics/descriptive.py": [f"{STATISTICS}descriptive.py"],

@@ -89,7 +89,6 @@ def test_a_sweep_that_was_stopped_and_killed_ends_like_an_undisturbed_one(
     assert_mirror_is_whole(tmp_path / "undisturbed")
 
 
-@pytest.mark.thorough
 def test_a_step_that_outlasts_the_grace_is_left_to_the_last_checkpoint(
     tmp_path: Path, write_spec: Callable[..., Path], base_for: Callable[[str], None], start: Start
 ) -> None:

@@ -11,15 +11,13 @@ from tests.small_model import small_settings, sums, write_rows
 from tests.sweeps.studies.rehearsal.test_rehearsal import in_this_process  # noqa: F401
 
 pytestmark = pytest.mark.long
-IN_CI = ("gemma4", "qwen3_5", "gpt_oss")
-NAMES = [pytest.param(name, marks=() if name in IN_CI else pytest.mark.thorough) for name in FAMILIES]
 # A random model solves nothing, and equal rewards would give no gradient.
 REWARD = "def reward(response, answer):\n    return sum(map(ord, response)) % 2 == 0\n"
 
 
 @pytest.mark.usefixtures("in_this_process", "store_of_runs")
 @pytest.mark.parametrize("rank", [0, 4])
-@pytest.mark.parametrize("name", NAMES)
+@pytest.mark.parametrize("name", FAMILIES)
 def test_a_model_family_works_end_to_end(name, rank, minrl, write_spec, trained_here, tmp_path, monkeypatch):
     family = FAMILIES[name]
     base = write_family(family, tmp_path / "model")

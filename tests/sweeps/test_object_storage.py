@@ -58,7 +58,6 @@ def wait(until: Callable[[], bool], sweep: subprocess.Popen[str]) -> None:
         time.sleep(0.2)
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.usefixtures("store_of_runs")
 def test_a_stopped_sweep_resumes_in_an_empty_runs_folder(

@@ -50,7 +50,6 @@ SWEEP = {
 }
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.usefixtures("store_of_runs")
 @pytest.mark.parametrize(("number", "nodes", "requeued"), [(signal.SIGUSR1, 2, 1), (signal.SIGTERM, 1, 0)])

@@ -25,7 +25,6 @@ TIMEOUT_S = 300.0
 NEEDED = {"gcs_server", "raylet", "agent.py", "default_worker.py"}
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.timeout(900)
 def test_a_sweep_that_was_stopped_before_its_first_trial_runs_by_the_same_command(

@@ -77,7 +77,6 @@ class Bare:
 Minrl = Callable[..., tuple[int, str]]
 
 
-@pytest.mark.thorough
 @pytest.mark.usefixtures("runs_dir", "store_of_runs")
 def test_trials_fail_or_resume_by_themselves_and_a_sweep_finds_tasks_next_to_its_file(
     tmp_path: Path, second_long: list[str], environment: dict[str, str]
@@ -146,7 +145,6 @@ def _train_base(task: str, settings: Sequence[str], folder: Path, runs_dir: Path
     assert done.returncode == 0, done.stderr
 
 
-@pytest.mark.thorough
 def test_a_task_that_no_base_can_be_trained_on_is_rejected_in_one_line(
     tmp_path: Path, write_spec: Callable[..., Path], minrl: Minrl, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -67,7 +67,6 @@ def work(start: Start, shared: Path, monkeypatch: pytest.MonkeyPatch) -> Callabl
     return begin
 
 
-@pytest.mark.thorough
 def test_three_nodes_share_a_folder_without_locks(
     tmp_path: Path,
     write_commands: Callable[..., Path],
@@ -88,7 +87,6 @@ def test_three_nodes_share_a_folder_without_locks(
     assert leases == sorted(f"{row.path.name}.1" for row in rows), "a trial was taken twice"
 
 
-@pytest.mark.thorough
 def test_the_trial_of_a_node_that_died_is_resumed_on_another_one(
     write_commands: Callable[..., Path], shared: Path, work: Callable[[str, Path], Started]
 ) -> None:
@@ -111,7 +109,6 @@ def test_the_trial_of_a_node_that_died_is_resumed_on_another_one(
     assert (row.state, row.step, row.crash_count) == (TrialState.done, 4, 1)
 
 
-@pytest.mark.thorough
 def test_a_trial_whose_processes_die_is_tried_again_a_few_times(
     tmp_path: Path, write_commands: Callable[..., Path], start: Start
 ) -> None:

@@ -5,15 +5,17 @@ from __future__ import annotations
 import itertools
 from typing import TYPE_CHECKING
 
+import numpy as np
 import pytest
 
 from minrl.analysis.figures import FIGURES, METRIC_KEYS
-from minrl.analysis.figures.paper import LLAMA, QWEN
+from minrl.analysis.figures.paper import LLAMA, QWEN, read_digitised_curves, read_paper_table_1
 from minrl.analysis.figures.paper_figures import (
     FIGURE_2_VARIANTS,
     FIGURE_4_VARIANTS,
     SOURCE_PAPER,
     SOURCE_RUNS,
+    draw_paper_figure_1,
     draw_paper_figure_2,
     draw_paper_figure_3,
     draw_paper_figure_4,
@@ -123,3 +125,89 @@ def test_a_run_of_few_steps_is_not_smoothed_into_a_flat_line(planted, monkeypatc
     chosen = f"point == 'raftpp' and key == '{keys.ROLLOUT_ENTROPY}'"
     drawn = draw_paper_figure_2(runs, XAxis.step).data.query(chosen)["mean"]
     assert drawn.tolist() == [0.1, 0.2, 0.3]
+
+
+LEVELS = {keys.REWARD_ACCURACY: 0.3, keys.ROLLOUT_ENTROPY: 0.7, keys.ROLLOUT_KL_K3: 0.02, HELD_OUT: 0.45}
+
+
+@pytest.fixture(scope="module")
+def flat(shared_store):
+    """Each metric has a level of its own. GRPO is at that level, and the other variants at half of it."""
+    for variant, seed in itertools.product(("grpo", "raft", "raftpp", "reinforce"), (0, 1)):
+        shared_store.trial("flat", variant, seed, made_up(0.1))
+    runs = load_sweep_runs(shared_store.uri, "flat", METRIC_KEYS)
+    is_grpo = runs.metrics["run_id"].isin(runs.runs.loc[runs.runs["variant"] == "grpo", "run_id"])
+    runs.metrics["value"] = runs.metrics["key"].astype(str).map(LEVELS).fillna(9.0) * np.where(is_grpo, 1.0, 0.5)
+    return runs
+
+
+def read_panels(drawing, variant):
+    """The title above each panel with the variant's lines, in reading order. A line has its axis' title and values."""
+    layout, panels = drawing.figure.layout, {}
+    titles = [note for note in layout.annotations if "<b>" in note.text and "paper's figure" not in note.text]
+    for trace in drawing.figure.data:
+        if trace.name != variant or trace.x[0] is None:
+            continue
+        x_axis = layout[trace.xaxis.replace("x", "xaxis")]
+        left, top = x_axis.domain[0], layout[x_axis.anchor.replace("y", "yaxis")].domain[1]
+        title = min(titles, key=lambda note: abs(note.x - left) + abs(note.y - top))
+        y_title = layout[trace.yaxis.replace("y", "yaxis")].title.text
+        panels.setdefault((-top, left, title.text.lower()), []).append((y_title.lower(), list(trace.y)))
+    return [(title, lines) for (_, _, title), lines in sorted(panels.items())]
+
+
+def assert_panels(drawing, variant, expected):
+    for (title, lines), (word, *expected_lines) in zip(read_panels(drawing, variant), expected, strict=True):
+        assert word in title
+        for (y_title, values), (unit, level) in zip(lines, expected_lines, strict=True):
+            assert unit in y_title, title
+            np.testing.assert_allclose(values, level, rtol=1e-4, err_msg=title)
+
+
+def in_the_paper(figure, model, variant, metric):
+    table = read_digitised_curves(figure).set_index(["model", "variant", "metric"]).sort_index()
+    return table.loc[model, variant, metric].sort_values("step")["value"].to_numpy()
+
+
+def test_each_panel_of_figure_1_has_its_numbers(flat):
+    drawing = draw_paper_figure_1(flat, XAxis.step)
+    assert_panels(drawing, "GRPO", [("held-out", ("percent", 45))])
+    dots = {"x2": set(), "x3": set()}
+    for trace in drawing.figure.data:
+        if trace.xaxis in dots:
+            dots[trace.xaxis] |= {(y, round(x, 1)) for x, y in zip(trace.x, trace.y, strict=True)}
+    assert {dot for dot in dots["x2"] if dot[0].startswith("GRPO")} == {("GRPO  45.0", 45.0)}
+    llama, qwen = (
+        100 * read_paper_table_1().query("variant == 'grpo'").set_index("model")["average"][[LLAMA, QWEN]]
+    ).round(1)
+    label = f"GRPO  {llama} | {qwen}"
+    assert {dot for dot in dots["x3"] if dot[0].startswith("GRPO")} == {(label, llama), (label, qwen)}
+
+
+def test_each_panel_of_figure_2_has_its_metric(flat):
+    expected = [("clip: reward", ("percent", 15)), ("higher: reward", ("percent", 15)), ("entropy", ("nats", 0.35))]
+    assert_panels(draw_paper_figure_2(flat, XAxis.step), "RAFT++", expected)
+
+
+@pytest.mark.parametrize(("variant", "name", "share"), [("grpo", "GRPO", 1.0), ("raftpp", "RAFT++", 0.5)])
+def test_each_panel_of_figure_3_has_its_metrics(flat, variant, name, share):
+    accuracy = ("percent", 45 * share)
+    expected = [("entropy", accuracy, ("entropy", 0.7 * share)), ("kl", accuracy, ("kl", 0.02 * share))]
+    for model, size in ((QWEN, "7b"), (LLAMA, "3b")):
+        accuracy = ("percent", 100 * in_the_paper(3, model, variant, "accuracy"))
+        for word, metric in (("entropy", "entropy"), ("kl", "kl_loss")):
+            expected.append((f"{size}: accuracy and {word}", accuracy, (word, in_the_paper(3, model, variant, metric))))
+    assert_panels(draw_paper_figure_3(flat, XAxis.step), name, expected)
+
+
+@pytest.mark.parametrize(("variant", "name", "share"), [("grpo", "GRPO", 1.0), ("reinforce", "Reinforce", 0.5)])
+def test_each_panel_of_figure_4_has_its_metric_above_the_papers(flat, variant, name, share):
+    expected = [
+        ("reward", ("percent", 30 * share)),
+        ("kl", ("nats", 0.02 * share)),
+        ("entropy", ("nats", 0.7 * share)),
+        ("3b: reward", ("percent", 100 * in_the_paper(4, LLAMA, variant, "train_accuracy"))),
+        ("3b: kl", ("nats", in_the_paper(4, LLAMA, variant, "kl_loss"))),
+        ("3b: entropy", ("as plotted", in_the_paper(4, LLAMA, variant, "entropy"))),
+    ]
+    assert_panels(draw_paper_figure_4(flat, XAxis.step), name, expected)

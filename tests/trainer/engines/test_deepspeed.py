@@ -410,7 +410,6 @@ def test_the_same_ranks_and_stage_resume_to_the_same_bits(base: Path, stage: int
         assert_close(weights(engine), expected, atol=0.0)
 
 
-@pytest.mark.thorough
 def test_a_rank_that_dies_ends_the_run_with_its_name(base: Path, trained: Trained, tmp_path: Path) -> None:
     """It is a program, as it is outside of tests."""
     launcher = LocalLauncher()
@@ -430,7 +429,6 @@ def test_a_rank_that_dies_ends_the_run_with_its_name(base: Path, trained: Traine
     assert "LOCAL_RANK" not in os.environ
 
 
-@pytest.mark.thorough
 def test_a_rank_that_cannot_start_is_not_waited_for(base: Path) -> None:
     class Stillborn(LocalLauncher):
         def start(self, seats: Sequence[RankConfig]) -> None:

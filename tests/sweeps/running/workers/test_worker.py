@@ -52,7 +52,6 @@ def wait_until(reached: Callable[[], bool], *processes: Started) -> None:
         time.sleep(0.05)
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.timeout(900)
 def test_two_workers_of_which_one_is_killed_end_like_an_undisturbed_sweep(
@@ -83,7 +82,6 @@ def test_two_workers_of_which_one_is_killed_end_like_an_undisturbed_sweep(
     assert minrl("work", spec) == (0, "small: all 2 trials have ended, so nothing is left to train\n")
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.timeout(900)
 def test_a_trial_is_resumed_from_a_bucket_after_its_worker_was_killed(
@@ -122,7 +120,6 @@ def test_a_trial_is_resumed_from_a_bucket_after_its_worker_was_killed(
     assert_same_trials(trained_here, tmp_path / "c")
 
 
-@pytest.mark.thorough
 @pytest.mark.long
 @pytest.mark.timeout(900)
 def test_a_worker_that_is_stopped_frees_its_trial_with_a_checkpoint(

@@ -155,7 +155,6 @@ def test_a_process_that_dies_is_reported(rehearse):
 
 
 @pytest.mark.long
-@pytest.mark.thorough
 def test_a_reward_that_hangs_on_a_tower_of_powers(rehearse):
     reward = "reward = lambda response: float(response.startswith('9**9') and eval(response) == 7)"
     code, _, report = rehearse("task.reward=mine:reward", "task.timeout_s=1", code=reward)

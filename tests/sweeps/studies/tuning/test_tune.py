@@ -17,7 +17,6 @@ pytestmark = pytest.mark.long
 TIMEOUT_S = 300.0
 
 
-@pytest.mark.thorough
 @pytest.mark.usefixtures("store_of_runs")
 def test_a_killed_search_resumes_and_its_file_runs_unchanged(
     tmp_path: Path,
