@@ -13,7 +13,7 @@ import shutil
 import socket
 import zlib
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from keyword import iskeyword
 from pathlib import Path
 from typing import Any
@@ -36,7 +36,8 @@ def parse_user_path(text: str | Path, name: str) -> Path:
     """
     try:
         path = Path(text).expanduser()
-        path.exists()
+        with suppress(FileNotFoundError, NotADirectoryError, ValueError):
+            path.stat()  # `exists` hides all errors since Python 3.14
     except (OSError, RuntimeError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error).rstrip(".")
         raise ConfigError(f"{name}={str(text)[:80]} is no path: {reason}") from error
