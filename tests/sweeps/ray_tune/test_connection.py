@@ -26,7 +26,7 @@ def test_only_a_checkout_comes_first_on_the_path_of_a_worker(tmp_path: Path) -> 
 
 
 def test_ray_may_rename_its_private_names(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(connection, "JobConfig", lambda: "plain")
+    monkeypatch.setattr(connection, "JobConfig", lambda runtime_env: "plain")
     monkeypatch.setattr(connection, "RAY_CONSTANTS_MODULE", "ray.renamed")
     monkeypatch.delattr("ray._raylet.AuthenticationTokenLoader")
     connection._reset_auth_token_cache()
