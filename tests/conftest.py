@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import importlib
 import json
 import os
 import re
@@ -94,7 +95,7 @@ Minrl = Callable[..., subprocess.CompletedProcess[str]]
 def without_cached_checks() -> Generator[None, None, None]:
     """Tests in this process patch what the checks call, which the cache cannot know. Their subprocesses do use it."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("minrl.trainer.config.check_cache.find_results_folder", lambda: None)
+        patch.setattr(importlib.import_module("minrl.trainer.config.check_cache"), "find_results_folder", lambda: None)
         yield
 
 

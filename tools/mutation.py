@@ -234,19 +234,20 @@ def unload_project_modules() -> None:
             del sys.modules[name]
 
 
-def run_tests_on_mutant(mutant: Mutant, seconds: float, folder: Path) -> str:
-    """Runs the mutant's tests in a fork. Returns "survived", "killed", "import" or "time"."""
+def run_tests_in_fork(module: str, mutant: Mutant | None, seconds: float, folder: Path) -> str:
+    """Runs a module's tests, with the mutant if given. Returns "survived", "killed", "import" or "time"."""
     if not (child := os.fork()):
         try:
             resource.setrlimit(resource.RLIMIT_CPU, (int(seconds), int(seconds)))
-            tree = ast.parse(Path(mutant.module).read_text())
-            next(candidate for candidate in iter_mutants(tree, mutant.module) if candidate.number == mutant.number)
-            name = "minrl." + mutant.module.removesuffix(".py").replace("/", ".")
-            code = compile(tree, mutant.module, "exec")
+            tree = ast.parse(Path(module).read_text())
+            if mutant is not None:
+                next(candidate for candidate in iter_mutants(tree, module) if candidate.number == mutant.number)
+            name = "minrl." + module.removesuffix(".py").replace("/", ".")
+            code = compile(tree, module, "exec")
             get_code = SourceFileLoader.get_code
             SourceFileLoader.get_code = lambda self, fullname: code if fullname == name else get_code(self, fullname)  # type: ignore
             unload_project_modules()
-            os._exit(run_module_tests(mutant.module, folder))
+            os._exit(run_module_tests(module, folder))
         finally:
             os._exit(70)
     _, status = os.waitpid(child, 0)
@@ -282,8 +283,12 @@ def main() -> None:
             limit = 5 + 2 * (time.process_time() - start)
             unload_project_modules()
             gc.freeze()
+            if run_tests_in_fork(module, None, limit, Path(name)) != "survived":
+                sys.exit(
+                    f"the tests of {module} fail in a fork without any change, so all mutants would count as killed"
+                )
             for mutant in mutants:
-                result = run_tests_on_mutant(mutant, limit, Path(name))
+                result = run_tests_in_fork(module, mutant, limit, Path(name))
                 if result == "survived" and (module, mutant.text) in equivalent:
                     result = "equivalent"
                 counts[module][result] += 1
