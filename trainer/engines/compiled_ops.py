@@ -17,6 +17,7 @@ from pathlib import Path
 from torch.utils import cpp_extension
 
 from minrl.core.locks import hold_file_lock
+from minrl.trainer.models.linker_path import quote_torch_library_path
 
 TORCH_LOCK_FILE = "lock"
 
@@ -42,6 +43,7 @@ def load_deepspeed_ops(offloaded: bool) -> None:
 
 def build_extension_under_lock(name: str, load: Callable[[], object]) -> None:
     """Calls `load`, which makes torch build the extension `name`, while no other process does."""
+    quote_torch_library_path()
     folder = Path(cpp_extension._get_build_directory(name, verbose=False))
     with hold_file_lock(folder.parent / "minrl.lock"):
         remove_stale_lock(folder / TORCH_LOCK_FILE)

@@ -16,6 +16,7 @@ from torch import Tensor
 from transformers import PreTrainedModel
 
 from minrl.core.errors import ConfigError
+from minrl.trainer.models.linker_path import quote_torch_library_path
 
 FUSED_MODEL_TYPES = ("llama", "qwen2", "qwen3")
 RECOMPILE_LIMIT = 256  # of one function: each model has several, by its types and by what needs a gradient
@@ -33,6 +34,7 @@ def _swiglu(gate: Tensor, up: Tensor) -> Tensor:
 
 @cache
 def _compile_once(function: Callable[..., Tensor]) -> Callable[..., Tensor]:
+    quote_torch_library_path()
     limit: dict[str, Any] = {"recompile_limit": RECOMPILE_LIMIT}  # torch's types lack this argument
     return torch.compile(function, dynamic=True, fullgraph=True, **limit)
 

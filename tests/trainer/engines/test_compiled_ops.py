@@ -10,8 +10,9 @@ import time
 from pathlib import Path
 
 import pytest
+from torch.utils import cpp_extension
 
-from minrl.trainer.engines.compiled_ops import TORCH_LOCK_FILE, remove_stale_lock
+from minrl.trainer.engines.compiled_ops import TORCH_LOCK_FILE, build_extension_under_lock, remove_stale_lock
 
 ROOT = Path(__file__).parents[3]
 SMALL = """
@@ -64,3 +65,17 @@ def test_a_build_that_was_killed_is_made_again_by_the_next_process(tmp_path: Pat
     assert [process.wait() for process in both] == [0, 0]
     assert not locks[0].exists()
     assert list(builds.glob("*/*.so"))
+
+
+@pytest.mark.long
+@pytest.mark.skipif(shutil.which("g++") is None, reason="there is no compiler")
+def test_an_operator_builds_if_the_path_of_torch_has_spaces_and_brackets(tmp_path, monkeypatch):
+    libraries, source = tmp_path / "My Projects (1) größe", tmp_path / "small.cpp"
+    libraries.symlink_to(cpp_extension.TORCH_LIB_PATH)
+    source.write_text(SMALL)
+    monkeypatch.setattr(cpp_extension, "TORCH_LIB_PATH", str(libraries))
+    monkeypatch.setenv("TORCH_EXTENSIONS_DIR", str(tmp_path))
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)  # for ninja
+    build_extension_under_lock("earlier", lambda: None)  # the path must not be quoted twice
+    build_extension_under_lock("small", lambda: cpp_extension.load("small", [str(source)]))
+    assert (tmp_path / "small/small.so").is_file()
