@@ -223,8 +223,12 @@ def _format_change(before: str, after: str, around: int = 30) -> str:
 
 def run_module_tests(module: str, folder: Path) -> int:
     """Returns pytest's exit code for a module's tests: 0 if all pass, 1 if one fails, 2 if an import fails."""
-    options = ["-xq", "--tb=no", "--assert=plain", "-m", MARKS, "-p", "no:cacheprovider", "--basetemp", f"{folder}/tmp"]
-    return next((code for file in TESTS[module] if (code := int(pytest.main([*options, file])))), 0)
+    options = ["-xq", "--tb=no", "--assert=plain", "-m", MARKS, "-p", "no:cacheprovider"]
+    for file in TESTS[module]:
+        with tempfile.TemporaryDirectory(dir=folder) as temporary:  # a new path, because MLflow caches stores by it
+            if code := pytest.main([*options, "--basetemp", temporary, file]):
+                return int(code)
+    return 0
 
 
 def unload_project_modules() -> None:

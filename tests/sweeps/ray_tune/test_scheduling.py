@@ -7,6 +7,7 @@ import pytest
 from minrl.core.host import HostMemory
 from minrl.core.machine_check import GIB
 from minrl.sweeps.ray_tune import scheduling
+from minrl.sweeps.running.gpus import release_gpus, reserve_gpus
 from minrl.sweeps.storage.stopping import add_stop_line
 from tests.sweeps.without_ray import recorded
 
@@ -185,3 +186,14 @@ def test_a_submission_reaches_the_storage_and_mlflow(lab, monkeypatch):
     lab.submit(seeds=4)
     schedule.follow()
     assert "plan" in sent
+
+
+def test_gpus_of_another_sweep_are_looked_at_again_after_a_pause(lab, tmp_path):
+    other = tmp_path / "other/grpo-seed0-1234abcd"
+    reserve_gpus(other, {"2": "2", "3": "3"}, 1, 2)
+    lab.open("resources.gpus=1")
+    assert not lab.start_all()
+    release_gpus(other)
+    assert not lab.start_all()
+    lab.now += scheduling.GPU_RETRY_S
+    assert len(lab.start_all()) == 2

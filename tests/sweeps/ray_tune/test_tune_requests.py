@@ -1,11 +1,12 @@
 """What Ray Tune is asked for, and what follows from its reports. These tests use Tune's classes, and start no Ray."""
 
 import pickle
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
 from ray import tune
-from ray.exceptions import RayActorError
+from ray.exceptions import OutOfMemoryError, RayActorError
 from ray.tune.search import Searcher
 
 from minrl.core.errors import MachineError
@@ -68,7 +69,8 @@ def test_tune_retries_as_the_sweep_says_and_stores_nothing(build, tmp_path):
 
 @pytest.mark.parametrize("gpus", [0, 1])
 def test_only_processes_without_a_gpu_are_reused(build, gpus):
-    assert build(f"resources.gpus={gpus}").tune_config.reuse_actors is (gpus == 0)
+    variants = {"first": [f"resources.gpus={gpus}"], "on_cpu": ["algorithm=grpo"]}
+    assert build(variants=variants).tune_config.reuse_actors is (gpus == 0)
 
 
 def test_a_later_job_with_a_gpu_waits_for_the_next_run_of_tune(build, lab):
@@ -137,3 +139,33 @@ def test_a_sweep_whose_processes_never_start_ends(build, lab):
     lab.now += START_TIMEOUT_S + 1
     with pytest.raises(MachineError):
         built.watcher.on_step_end(1, [])
+
+
+def test_tune_runs_again_until_no_job_is_left(lab, monkeypatch):
+    schedule, seen = lab.open(seeds=2), []
+
+    def fit():
+        seen.append(schedule.queue.stop.trials_run)
+        lab.complete(schedule.start_next())
+
+    monkeypatch.setattr(tuner, "connect_to_ray", lambda address, stop: nullcontext())
+    monkeypatch.setattr(tune, "Tuner", lambda trainable, **configs: SimpleNamespace(fit=fit))
+    tuner.run_jobs(schedule, lambda: None)
+    assert (seen, schedule.queue.stop.trials_run) == ([True, True], False)
+
+
+def test_a_kill_for_lack_of_memory_reaches_tune_as_a_dead_process(monkeypatch):
+    manager, seen = tuner.RayActorManager, []
+    monkeypatch.setattr(manager, "_actor_task_failed", lambda self, task, error: seen.append(type(error)))
+    with tuner._treat_oom_as_actor_death():
+        manager._actor_task_failed(None, None, OutOfMemoryError("killed"))
+        manager._actor_task_failed(None, None, OSError())
+    manager._actor_task_failed(None, None, OutOfMemoryError("killed"))
+    assert seen == [RayActorError, OSError, OutOfMemoryError]
+
+
+def test_the_sweep_takes_its_signals_back_from_tune(build, lab, monkeypatch):
+    built, calls = build(), []
+    monkeypatch.setattr(lab.schedule.queue.stop, "install", lambda: calls.append("install"))
+    built.watcher.on_step_begin(0, [])
+    assert calls == ["install"]

@@ -80,3 +80,20 @@ def test_a_gpu_is_taken_until_the_last_process_of_its_trial_has_ended(uses: Path
         assert reserve_gpus(OTHER, visible, 1, 1) is None
     assert reserve_gpus(OTHER, visible, 1, 1) == ("2",)
     assert not use_reserved_gpus(TRIAL, ["2"], tmp_path)
+
+
+def test_gpus_have_the_ids_that_the_driver_gives(monkeypatch):
+    monkeypatch.setattr("minrl.sweeps.running.gpus.query_gpus", lambda fields, timeout: ["0, GPU-a", "1, GPU-b", ""])
+    monkeypatch.setenv(VISIBLE_DEVICES_VARIABLE, "1")
+    assert list_visible_gpus() == {"1": "GPU-b"}
+    monkeypatch.delenv(VISIBLE_DEVICES_VARIABLE)
+    assert list_visible_gpus() == {"0": "GPU-a", "1": "GPU-b"}
+
+
+def test_one_rank_can_reserve_two_gpus(uses):
+    assert reserve_gpus(TRIAL, list_visible_gpus(), 2, 1) == ("2", "3")
+
+
+def test_a_worker_of_an_earlier_release_is_named_by_its_process(uses):
+    use(uses, _2=1.0)
+    assert str(os.getppid()) in describe_gpu_users(list_visible_gpus())
