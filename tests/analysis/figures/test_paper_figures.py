@@ -99,12 +99,13 @@ def test_figure_4_shows_the_variants_of_the_paper_alone_whatever_their_labels(ab
     assert paper.loc[paper["key"] == f"{LLAMA}: train_accuracy", "mean"].iloc[-1] == 0.388
     colours = {t.name: t.line.color for t in drawing.figure.data if t.name and t.line.color}
     assert colours["Reinforce-Rej (remove both)"] == "#0072B2"
+    assert drawing.figure.layout.xaxis.range[1] < 5 < drawing.figure.layout.xaxis4.range[1]
 
 
 def test_the_caption_names_the_source_of_the_papers_curves(ablation: Runs) -> None:
     drawing = FIGURES["paper_figure_4"](ablation, XAxis.step)
     assert drawing is not None
-    text = " ".join(str(note.text).replace("<br>", " ") for note in drawing.figure.layout.annotations)
+    text = read_texts(drawing)
     assert "figure 4 of arXiv 2504.11343 v2" in text
     assert "language model read these curves" in text
     assert "Sweep ablation (scale tiny). Mean over seeds 0-1" in text
@@ -211,3 +212,39 @@ def test_each_panel_of_figure_4_has_its_metric_above_the_papers(flat, variant, n
         ("3b: entropy", ("as plotted", in_the_paper(4, LLAMA, variant, "entropy"))),
     ]
     assert_panels(draw_paper_figure_4(flat, XAxis.step), name, expected)
+
+
+def read_texts(drawing):
+    return " ".join(str(note.text).replace("<br>", " ") for note in drawing.figure.layout.annotations)
+
+
+@pytest.mark.parametrize("draw", [draw_paper_figure_1, draw_paper_figure_3, draw_paper_figure_4])
+def test_each_point_is_within_its_x_axis_and_each_row_has_its_source(flat, draw):
+    drawing = draw(flat, XAxis.step)
+    for trace in drawing.figure.data:
+        limits = drawing.figure.layout[(trace.xaxis or "x").replace("x", "xaxis")].range
+        if limits and trace.x[0] is not None:
+            assert limits[0] <= min(trace.x) <= max(trace.x) <= limits[1]
+    for table in (drawing.data, *drawing.not_shown):
+        assert table[["source", "seeds"]].notna().all(axis=None)
+    assert drawing.data.index.is_unique
+
+
+def test_figure_1_explains_its_marks(flat):
+    drawing = draw_paper_figure_1(flat, XAxis.step)
+    layout, table = drawing.figure.layout, read_paper_table_1().dropna(subset=["variant"])
+    assert (layout.xaxis2.title.text, layout.xaxis3.title.text) == ("percent", "percent (average@16)")
+    assert "half width" in read_texts(drawing)
+    assert "<b>LLaMA ■ | Qwen ◆</b>" in layout.yaxis3.categoryarray
+    for model, symbol in ((LLAMA, "square"), (QWEN, "diamond")):
+        marks = [trace for trace in drawing.figure.data if trace.xaxis == "x3" and trace.marker.symbol == symbol]
+        assert sorted(x for trace in marks for x in trace.x) == pytest.approx(
+            sorted(100 * table.loc[table["model"] == model, "average"])
+        )
+
+
+@pytest.mark.parametrize("draw", [draw_paper_figure_3, draw_paper_figure_4])
+@pytest.mark.parametrize("x", [XAxis.step, XAxis.generated_tokens])
+def test_the_caption_mentions_the_papers_curves_only_if_they_are_drawn(ablation, pair, draw, x):
+    drawing = draw(pair if draw is draw_paper_figure_3 else ablation, x)
+    assert ("read these curves" in read_texts(drawing)) is (x is XAxis.step)
