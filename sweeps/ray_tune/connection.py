@@ -6,6 +6,7 @@ import ipaddress
 import logging
 import math
 import os
+import re
 import secrets
 import shlex
 import subprocess
@@ -284,8 +285,8 @@ def make_job_config() -> JobConfig:
     """Lets Ray's workers start from any folder, and keeps the current directory off their path."""
     # Ray passes Python's path to bash without quotes.
     # Needed until tests/upstream/test_ray.py::test_path_of_python fails.
-    python = shlex.quote(sys.executable)
-    runtime_env = None if python == sys.executable else {"py_executable": python}
+    is_plain = re.fullmatch(r"[\w@%+=:,./-]+", sys.executable)  # then each node may have its own path
+    runtime_env = None if is_plain else {"py_executable": shlex.quote(sys.executable)}
     try:
         return JobConfig(runtime_env=runtime_env, _py_driver_sys_path=WorkerSysPath())
     except TypeError:  # the second argument is private
