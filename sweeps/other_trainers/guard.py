@@ -89,21 +89,29 @@ def _adopt_orphans() -> None:
     ctypes.CDLL(None).prctl(_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
+def _start_shell(command: str) -> int:
+    """Starts it in a new session, and returns its process id. In conda's Python, `posix_spawn` cannot do that."""
+    arguments = build_shell_argv(command)
+    if shell_pid := os.fork():
+        return shell_pid
+    try:
+        os.setsid()
+        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+        # Blocked and ignored signals are inherited, and Ray's workers have both.
+        for number in (*_STOP_SIGNALS, signal.SIGQUIT, signal.SIGPIPE, signal.SIGXFSZ):
+            signal.signal(number, signal.SIG_DFL)
+        signal.pthread_sigmask(signal.SIG_SETMASK, ())
+        os.execv(arguments[0], arguments)
+    except OSError as error:
+        os.write(2, os.fsencode(f"cannot start {arguments[0]}: {error.strerror}\n"))
+    finally:
+        os._exit(127)
+
+
 def _supervise_command(command: str) -> int:
     """Runs the command until all of its processes have ended, or their time is over. Returns the shell's exit code."""
-    arguments = build_shell_argv(command)
-    null_stdin = [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)]
-    # Blocked and ignored signals are inherited, and Ray's workers have both.
-    default_signals = (*_STOP_SIGNALS, signal.SIGQUIT, signal.SIGPIPE, signal.SIGXFSZ)
-    shell_pid = os.posix_spawn(
-        arguments[0],
-        arguments,
-        os.environ,
-        file_actions=null_stdin,
-        setsigmask=(),
-        setsigdef=default_signals,
-        setsid=True,
-    )
+    signal.pthread_sigmask(signal.SIG_BLOCK, _STOP_SIGNALS)  # otherwise the shell would ignore one that comes early
+    shell_pid = _start_shell(command)
     signals: list[int] = []
     for stop_signal in _STOP_SIGNALS:
         signal.signal(stop_signal, lambda number, _: signals.append(number))
