@@ -14,8 +14,8 @@ import inspect
 import logging
 import random
 import urllib.error
-from collections.abc import Callable, Coroutine, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from functools import cache, partial
 from typing import Any
 
@@ -152,18 +152,33 @@ def shared_event_loop() -> asyncio.AbstractEventLoop:
 
 
 def _run_until_complete(coroutine: Coroutine[Any, Any, Any]) -> Any:
-    loop, outer = shared_event_loop(), asyncio._get_running_loop()
-    asyncio._set_running_loop(None)  # a notebook runs its own loop in this thread, which waits for the cell anyway
-    task = loop.create_task(coroutine)
+    loop = shared_event_loop()
+    with _leave_running_loop():
+        task = loop.create_task(coroutine)
+        try:
+            return loop.run_until_complete(task)
+        finally:
+            if not task.done():  # after Ctrl-C or an exit, no call may continue in the next step
+                task.cancel()
+                task.add_done_callback(lambda done: done.cancelled() or done.exception())
+                with suppress(SystemExit):
+                    loop.run_until_complete(asyncio.wait([task], timeout=1))
+
+
+@contextmanager
+def _leave_running_loop() -> Iterator[None]:
+    """A notebook runs its own loop in this thread, which waits for the cell anyway."""
+    outer = asyncio._get_running_loop()
+    cell = asyncio.current_task() if outer else None
+    if cell is not None:  # since Python 3.14, it would keep the tasks of all other loops from starting
+        asyncio._leave_task(cell.get_loop(), cell)
+    asyncio._set_running_loop(None)
     try:
-        return loop.run_until_complete(task)
+        yield
     finally:
-        if not task.done():  # after Ctrl-C or an exit, no call may continue in the next step
-            task.cancel()
-            task.add_done_callback(lambda done: done.cancelled() or done.exception())
-            with suppress(SystemExit):
-                loop.run_until_complete(asyncio.wait([task], timeout=1))
         asyncio._set_running_loop(outer)
+        if cell is not None:
+            asyncio._enter_task(cell.get_loop(), cell)
 
 
 async def run_in_thread(call: Call, thread: WorkerThread | None = None) -> Any:
