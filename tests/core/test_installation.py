@@ -40,7 +40,7 @@ COMMIT = "1f3a" * 10
 @pytest.fixture
 def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """Makes minrl look as if it was installed from there, into an environment that is activated."""
-    monkeypatch.setattr(installation, "_pip_install_prefix", lambda: "pip install")
+    monkeypatch.setattr(installation, "_pip_prefix", lambda action: f"pip {action}")
 
     def install(origin: dict[str, object] | None, sources: Path = tmp_path, metadata: str = METADATA) -> None:
         record = sources / "minrl-0.1.0.dist-info"
@@ -138,7 +138,7 @@ def test_a_tool_of_uv_gets_a_new_environment(installed, tmp_path, monkeypatch, l
 
 def test_sources_without_an_installation_are_a_checkout(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(installation, "_find_minrl_distribution", lambda: None)
-    monkeypatch.setattr(installation, "_pip_install_prefix", lambda: "pip install")
+    monkeypatch.setattr(installation, "_pip_prefix", lambda action: f"pip {action}")
     root = Path(__file__).parents[2]
     assert shlex.split(format_extra_install_command("models")) == ["pip", "install", "-e", f"{root}[models]"]
 

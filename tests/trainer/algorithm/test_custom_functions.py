@@ -85,7 +85,7 @@ def spread(group):
     return [reward / stdev(group.rewards + (0,) * (len(group.rewards) > 1)) for reward in group.rewards]
 
 def divides(group):
-    return [1 / (sum(group.rewards)) for _ in group.rewards]
+    return [1 / int(sum(group.rewards)) for _ in group.rewards]
 
 number = 3
 """
@@ -132,7 +132,7 @@ def test_a_loss_that_cannot_be_trained_with_is_reported_in_one_line(name: str, s
         "short": "returned 3 advantages for a group of 4 responses",
         "infinite": "returned inf as an advantage",
         "silent": "gives every response the advantage 0",
-        "divides": "raised ZeroDivisionError in my_idea.py, line 69, for a group of 4: float division by zero",
+        "divides": "raised ZeroDivisionError in my_idea.py, line 69, for a group of 4: division by zero",
         "spread": "line 66, for a group of 1 (evaluation.k), whose advantages are recorded: ",
         "number": "algorithm.advantage=my_idea:number is not a function",
     }.items(),
