@@ -181,6 +181,9 @@ BY_TASK = "task"  # as `task.correct_by`: the task's answer checker decides
 PROBLEMS = "problems"
 GUESSED_VERDICTS = "guessed_verdicts"
 UNCLOSED_THINKING = "unclosed_thinking_frac"
+GREEDY_ACCURACY = "greedy_accuracy"
+GREEDY_SCORE = "greedy_score"
+CUT_OFF = "cut_off_frac"
 HELDOUT = {  # val/<set>/<name>
     "average_at_<k>": "Accuracy: share of correct responses among `evaluation.k` for each problem.",
     "pass_at_<j>": "Share of problems with a correct response among j, for j = 2, 4, 8, ... and `evaluation.k`.",
@@ -199,6 +202,9 @@ FINAL = {  # final/<set>/<name>
     SCORE: "Mean score, for tasks that return scores.",
     "score_<part>": "Mean of a named part of the score, before its weight.",
     GUESSED_VERDICTS: "As `reward/guessed_verdicts`.",
+    GREEDY_ACCURACY: "Share of problems whose greedy response is correct, also for each `level_<difficulty>`.",
+    GREEDY_SCORE: "Mean score of the greedy responses, for tasks that return scores.",
+    CUT_OFF: "Share of the sampled responses that were cut off at the length limit, for the set `all`.",
     PROBLEMS: "Number of problems, for the set `all`.",
 }
 AVERAGE_POWER = "averaged/all/power"
