@@ -111,8 +111,7 @@ def _combination_errors(a: AlgorithmConfig) -> Sequence[str]:
     )
     reject_if(
         (a.reward is Reward.weighted) != (a.positive_weight is not None),
-        "algorithm.positive_weight (lambda) belongs to algorithm.reward=weighted: set both or neither. "
-        "With task.reward, set algorithm.reward yourself: it is score by default",
+        "algorithm.positive_weight (lambda) belongs to algorithm.reward=weighted: set both or neither",
     )
     reject_if(
         a.random_reward is not None and not 0 <= a.random_reward <= 1,

@@ -18,6 +18,7 @@ from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.limits import check_override_nesting
 from minrl.trainer.config.backslashes import check_no_lost_backslash
 from minrl.trainer.config.chat_template import CHAT_TEMPLATE_KEY, read_template_setting
+from minrl.trainer.config.choices import Reward
 from minrl.trainer.config.model import LORA_LR_FACTOR
 from minrl.trainer.config.preset_files import (
     PRESET_GROUPS,
@@ -27,6 +28,7 @@ from minrl.trainer.config.preset_files import (
     warn_if_legacy_preset,
 )
 from minrl.trainer.config.pretrained import HUB_NAMES
+from minrl.trainer.config.reward_choice import can_train_on_scores
 from minrl.trainer.config.schema import (
     EXACT_CLEANING,
     TRUNKS_KEY,
@@ -45,6 +47,7 @@ BASE_SEED_KEY = "model.base_seed"  # null means the trial's own seed
 REWARD_KEY = "task.reward"
 
 _CONFIG_CACHE: dict[str, TrialConfig] = {}  # by recorded content without seeds, because OmegaConf is slow
+_DATA_KEY_PATTERN = re.compile(r"task\.params\.(train|eval)\b")
 _KEY_PATTERN = re.compile(r"^[+~]{0,2}([A-Za-z_][\w./]*)")
 
 
@@ -53,9 +56,9 @@ def compose(overrides: Sequence[str]) -> TrialConfig:
 
     Later overrides win. A dictionary such as ``task.params={bits: 10}`` is merged with the preset's, like the single
     key ``task.params.bits=10``. ``~task.params.levels`` removes a key. ``model.base_seed=null`` means the trial's own
-    seed if its base model is trained, so that each seed has its own base. ``task.reward`` changes two defaults:
-    ``algorithm.reward=score``, and ``task=data`` if data files are named. Raises `ConfigError` for an unknown preset,
-    key or value, and for combinations that `validate_config` rejects.
+    seed if its base model is trained, so that each seed has its own base. A data file in ``task.params`` chooses a
+    task that reads it. With ``task.reward``, a method that has a baseline trains on the score (`can_train_on_scores`).
+    Raises `ConfigError` for an unknown preset, key or value, and for combinations that `validate_config` rejects.
     """
     return _to_validated_config(_compose_dict_config(overrides))
 
@@ -193,11 +196,9 @@ def _compose_dict_config(overrides: Sequence[str]) -> DictConfig:
         key: override.partition("=")[2] for override in overrides if (key := override_key(override)) in PRESET_GROUPS
     }
     keys = set(map(override_key, overrides))
-    has_data = any(re.match(r"task\.params\.(train|eval)\b", key) for key in keys)
-    rewards = [override.partition("=")[2] for override in overrides if override_key(override) == REWARD_KEY]
-    if rewards and rewards[-1] != "null" and has_data and "task.name" not in keys:
-        choices.setdefault("task", "data")
     try:
+        if "task" not in choices and "task.name" not in keys:
+            choices |= _choose_dataset_task(choices, overrides)
         content = compose_presets(choices)
         preset_lora_rank = content.model.lora_rank
         for override in overrides:
@@ -208,12 +209,30 @@ def _compose_dict_config(overrides: Sequence[str]) -> DictConfig:
     if content.model.lora_rank and not preset_lora_rank and "optim.lr" not in keys:
         # Removes the rounding error of the product.
         content.optim.lr = float(f"{content.optim.lr * LORA_LR_FACTOR:.12g}")
-    if content.task.reward is not None and "algorithm.reward" not in keys:
-        content.algorithm.reward = "score"
+    if content.task.reward is not None:
+        if not can_train_on_scores(content.algorithm):
+            content.task.scores_confirmed = content.algorithm.reward is Reward.score
+        elif "algorithm.reward" not in keys:
+            content.algorithm.reward = Reward.score
     if content.task.clean and "task.clean_version" not in keys:
         content.task.clean_version = EXACT_CLEANING
     _migrate_fetched_model(content.model)
     return content
+
+
+def _choose_dataset_task(choices: Mapping[str, str], overrides: Sequence[str]) -> dict[str, str]:
+    """The preset that reads the data files in `overrides`. Empty if they name none, or if the scale's task fits."""
+    names_file = any(_DATA_KEY_PATTERN.match(override_key(override)) for override in overrides)
+    rewards = [override.partition("=")[2] for override in overrides if override_key(override) == REWARD_KEY]
+    has_reward = bool(rewards) and rewards[-1] != "null"
+    if names_file and has_reward:
+        return {"task": "data"}
+    for override in overrides:
+        if override_key(override) == "task.params" and isinstance(params := _parse_override(override).value(), dict):
+            names_file |= "train" in params or "eval" in params
+    if not names_file or "train" in compose_presets(choices).task.params:
+        return {}
+    return {"task": "data" if has_reward else "math"}
 
 
 def _migrate_fetched_model(model: DictConfig) -> None:

@@ -94,7 +94,8 @@ class AlgorithmConfig:
     objective: Objective = Objective.surrogate
     """The loss to minimise."""
     reward: Reward = Reward.pm1
-    """Reward of a correct response / of any other."""
+    """Reward of a correct response / of any other. With `task.reward`, a method that has a baseline and needs no
+    verdicts uses `score` by default."""
     positive_weight: float | None = None
     """Reward of a correct response with `reward=weighted`."""
     keep_all_correct: bool = True
@@ -202,6 +203,9 @@ class TaskConfig:
     """A response is correct if that value is at least this. Set it, even to 1, if the reward gives partial credit."""
     threshold_confirmed: bool = field(default=False, metadata=OPERATIONAL)
     """Whether the threshold of 1 is your choice, and not only the default. `task.correct_from=1` sets it."""
+    scores_confirmed: bool = field(default=False, metadata=OPERATIONAL)
+    """Whether it is your choice that a method for right and wrong responses trains on the scores of `task.reward`.
+    `algorithm.reward=score` sets it."""
     tools: str | None = None
     """Functions that the model can call, as `file.py:function`, or several with commas. They add to the task's own."""
     environment: str | None = None

@@ -48,6 +48,7 @@ ALWAYS_UPDATED_SETTINGS = (
     "resources",
     "model.chat_template",  # its file can change although the written setting does not
     "task.threshold_confirmed",
+    "task.scores_confirmed",
 )
 CHANGES_KEY = "changes"  # in environment.json: what changed while the trial ran, and at which step
 

@@ -61,6 +61,7 @@ WITHOUT_EFFECT = {
     "evaluation.last_weights_k",
     *("task.clean", "task.clean_version", "task.data"),  # they count through the data that they give
     *("task.concurrency", "task.timeout_s", "task.retries", "task.hang_timeout_s", "task.threshold_confirmed"),
+    "task.scores_confirmed",
     *("program.resume", "program.metrics", "program.folder", "program.evaluate"),
     *("program.grace", "program.time_limit", "program.silence", "program.hides_gpus"),
     *("tracking.wandb", "tracking.tensorboard"),
