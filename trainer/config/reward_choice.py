@@ -5,9 +5,6 @@ from __future__ import annotations
 from minrl.trainer.config.choices import Baseline, Normalize, Objective, Reward, Sign
 from minrl.trainer.config.schema import AlgorithmConfig
 
-# The fields of `AlgorithmConfig` that `can_train_on_scores` reads.
-DECIDING_SETTINGS = ("objective", "reward", "baseline", "normalize", "sign", "zero_variance_weight", "advantage")
-
 
 def can_train_on_scores(algorithm: AlgorithmConfig) -> bool:
     """Whether the method stays the same method if any scores replace its rewards.
