@@ -10,6 +10,7 @@ import re
 import unicodedata
 from collections.abc import Callable
 from functools import lru_cache
+from string import ascii_letters
 
 _SUPERSCRIPTS = dict(zip("⁰¹²³⁴⁵⁶⁷⁸⁹⁻⁺", "0123456789-+", strict=True))
 _CHARACTERS = {
@@ -24,6 +25,7 @@ _CHARACTERS = {
     "⟨": r"\langle ", "⟩": r"\rangle ", "\u00a0": " ", "\u2009": " ", "\u202f": " ",
     "\u2008": " ", "\u2005": " ", "\u2006": " ", "\u200a": " ", "\u200b": "", "\ufeff": "", "\u2061": "", "\u2062": "",
     **{chr(ord("０") + digit): str(digit) for digit in range(10)},
+    **{chr(ord(letter) + ord("Ａ") - ord("A")): letter for letter in ascii_letters}, "、": ", ",
     **{chr(0x1D7CE + index): str(index % 10) for index in range(50)},  # digits in five mathematical fonts
 }  # fmt: skip
 # In the order of their characters, with a gap for the final sigma.

@@ -28,6 +28,7 @@ from minrl.trainer.rewards.answers.parsed_answers import (
 from minrl.trainer.rewards.answers.quantities import parse_quantity, parse_time_or_ratio
 from minrl.trainer.rewards.answers.relations import parse_interval_bound, parse_relation
 from minrl.trainer.rewards.answers.statement import split_alternative_forms, strip_intro_and_condition
+from minrl.trainer.rewards.answers.unspaced_text import expand_myriads
 from minrl.trainer.rewards.answers.words import normalize_words, parse_all_reals, parse_choice, parse_text_answer
 
 _COMMA = re.compile(
@@ -63,6 +64,8 @@ def parse_answer(text: str, lenient: bool = False) -> list[ParsedAnswer]:
         parses += [_parse_normalized(text, lenient)]  # 100, 200,300 may be three numbers
     if re.fullmatch(r"[\d,]+", text) and "," in text:
         parses += [_build_flat_set([_parse_normalized(part, lenient) for part in text.split(",")])]
+    if (expanded := expand_myriads(text)) != text:  # questions often ask for a number of myriads, so 7万 is also 7
+        parses += [_parse_normalized(expanded, lenient)]
     return parses
 
 

@@ -11,6 +11,13 @@ from minrl.trainer.rewards.answers import units
 from minrl.trainer.rewards.answers.notation import unwrap_text_commands
 from minrl.trainer.rewards.answers.numerals import Numeral, parse_leading_numeral, parse_numeral
 from minrl.trainer.rewards.answers.parsed_answers import NumberAnswer, TimeOrRatio
+from minrl.trainer.rewards.answers.unspaced_text import (
+    MINUS_WORD,
+    MODIFIER,
+    expand_myriads,
+    has_unspaced_letters,
+    separate_numbers,
+)
 from minrl.trainer.rewards.answers.words import is_word
 
 _TIME_OR_RATIO = re.compile(
@@ -59,6 +66,8 @@ def parse_quantity(text: str, lenient: bool = False) -> NumberAnswer | None:
 def _attach_unit(number: Numeral, rest: str, lenient: bool) -> NumberAnswer | None:
     if re.fullmatch(r"[\s-]+", rest):  # some programs write -5 as 5-, and other times a line was cut off
         return None
+    if MODIFIER.search(rest):
+        return None
     rest = _ORDINAL.sub("", rest)
     plain = unwrap_text_commands(rest)
     magnitude = re.match(r"\s*([a-zA-Z]+)\b\s*(.*)", plain, re.DOTALL)
@@ -80,13 +89,15 @@ def _attach_unit(number: Numeral, rest: str, lenient: bool) -> NumberAnswer | No
 
 def find_number_in_sentence(text: str) -> NumberAnswer | None:
     """The only number in a sentence: Janet makes 18 dollars a day. None if there are more, or a word changes it."""
-    plain = unwrap_text_commands(text).replace(r"\$", " ")
+    plain = separate_numbers(expand_myriads(unwrap_text_commands(text))).replace(r"\$", " ")
+    plain = re.sub(rf"(?:{MINUS_WORD}) (?=\d)", " -", plain)
     numbers = re.findall(r"(?<![\w.])-?\d[\d,]*(?:\.\d+)?(?:/\d+)?(?![\w.]*\d)", plain)
     words = re.findall(r"[a-z]+", plain.lower())
-    if sum(len(word) > 2 for word in words) < 2 or any(len(word) < 3 and word not in _SHORT_WORDS for word in words):
+    is_sentence = sum(len(word) > 2 for word in words) >= 2 or has_unspaced_letters(plain)
+    if not is_sentence or any(len(word) < 3 and word not in _SHORT_WORDS for word in words):
         return None
     is_modified = (_MODIFIERS - {"is"} | _NEGATIONS) & set(words) or re.search(r"[=+*^_<>\\|]|\d\s*[-:]", plain)
-    if len(numbers) != 1 or is_modified:
+    if len(numbers) != 1 or is_modified or MODIFIER.search(plain):
         return None
     number = parse_numeral(numbers[0].rstrip(","))
     return None if number is None else NumberAnswer(number)

@@ -5,11 +5,15 @@ from __future__ import annotations
 import re
 
 from minrl.trainer.rewards.answers.notation import normalize_latex, split_outside_brackets
+from minrl.trainer.rewards.answers.unspaced_text import CLOSING_WORD, INTRODUCTION, MINUS_WORD
 
 _INTRODUCTION = re.compile(
-    r"^(?:\\approx|\\therefore|\\Rightarrow|:|=|(?:the )?(?:final )?(?:answer|solution|result)(?: is)?:? (?!set))+\s*",
+    r"^(?:\\approx|\\therefore|\\Rightarrow|:|=|(?:the )?(?:final )?(?:answer|solution|result)(?: is)?:? (?!set)"
+    rf"|{INTRODUCTION})+\s*",
     re.I,
 )
+_MINUS_WORD = re.compile(rf"^(?:{MINUS_WORD}) ?(?=\d)")
+_CLOSING_WORD = re.compile(rf"(?<=[\dA-Za-z)}}]) ?(?:{CLOSING_WORD})$")
 _COLON = re.compile(":")
 _APPROX = re.compile(r"\\approx(?![a-z])")
 _LABEL = re.compile(r"^(?:\\text\{\s*)?(?:[A-Za-z]{3,} ){0,3}[A-Za-z]{3,}\s*:\s*\}?\s*(?=[\d\\(\[$+-])")
@@ -34,5 +38,6 @@ def split_alternative_forms(text: str) -> list[str]:
 def strip_intro_and_condition(text: str) -> str:
     r"""`text` without words that introduce the answer, and without a condition that only says for which k it holds."""
     text = _INTRODUCTION.sub("", normalize_latex(text))
+    text = _MINUS_WORD.sub("-", _CLOSING_WORD.sub("", text))
     text = _LABEL.sub("", text) if len(_LABEL.findall(text)) == 1 else text
     return _CONDITION.sub("", text).strip(" ,;")

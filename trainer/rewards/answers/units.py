@@ -13,6 +13,7 @@ from fractions import Fraction
 from functools import lru_cache
 
 from minrl.trainer.rewards.answers.notation import unwrap_text_commands
+from minrl.trainer.rewards.answers.unspaced_text import UNSPACED_LETTER
 
 # Each line: dimension and factor, then every spelling. Factors are exact by definition of the units.
 _TABLE = """
@@ -82,6 +83,7 @@ SINGULAR = {"feet": "foot", "inches": "inch", "men": "man", "women": "woman", "c
             "mice": "mouse", "geese": "goose", "teeth": "tooth", "leaves": "leaf", "loaves": "loaf", "halves": "half",
             "shelves": "shelf", "knives": "knife", "wolves": "wolf", "pence": "penny", "hertz": "hertz"}  # fmt: skip
 _CASE_SENSITIVE = re.compile(r"^(?:[A-Za-zμΩ]{1,2}|min|mol|sec|yd|gal|mph|km|kph|kmph|rad|deg|Hz|MHz)$")
+_UNIT_NAME = re.compile(rf"[^\W\d_]+|{UNSPACED_LETTER}+|[$€£¥₹%°¢]")
 _POWERS = {"square": 2, "sq": 2, "squared": 2, "cubic": 3, "cu": 3, "cubed": 3}
 
 
@@ -169,7 +171,7 @@ def _parse_unit_product(text: str) -> list[tuple[str, Fraction, int]] | None:
             continue
         if name.lower() in ("degree", "degrees", "°") and terms:
             return None
-        if not re.fullmatch(r"[^\W\d_]+|[$€£¥₹%°¢]", name) or (power and not re.fullmatch(r"-?\d", power)):
+        if not _UNIT_NAME.fullmatch(name) or (power and not re.fullmatch(r"-?\d", power)):
             return None
         definition = _SPELLINGS.get(name) or _SPELLINGS.get(_singularize(name))
         for dimension, factor, exponent in definition or [(_singularize(name), Fraction(1), 1)]:
