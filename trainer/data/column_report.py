@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -38,18 +37,11 @@ from minrl.trainer.data.prepared import read_manifest
 from minrl.trainer.data.templates import format_template_variable, is_template
 from minrl.trainer.models.templated_prompts import is_templated_prompt
 
-MIN_PASSAGE_WORDS = 5  # of a passage
 SOLUTION_END_CHARS = 40  # last characters of a worked solution, which state the reference
 _CHOICE_NAMES = re.compile(r"choice|option|ending|candidate|distractor|incorrect|wrong", re.IGNORECASE)
 _PASSAGE_NAMES = re.compile(
     r"(?:^|[\W_])(?:passage|context|ctx|body|story|article|paragraph|premise|hypothesis|table|input|instruction|"
     r"sentence|image)s?\d?$",
-    re.IGNORECASE,
-)
-_OTHER_NAMES = re.compile(  # of solutions and metadata
-    r"solution|rationale|explanation|reasoning|answer|response|completion|generation|ground_truth|"
-    r"(?:^|[\W_])(?:cot|exp|output|target|label|equation|formula|id|url|source|license|title|topic|subject|category|"
-    r"type|tag|skill|domain|score|reward)s?(?:$|[\W_])",
     re.IGNORECASE,
 )
 _INPUT_NAMES = re.compile("nums|numbers", re.IGNORECASE)
@@ -62,7 +54,6 @@ _KEYWORD_NAMES = re.compile(r"(?:^|[\W_])(?:keywords|tags|labels|topics|categori
 _TOOL_COLUMNS = re.compile(
     r"(?:extra_info\.)?(?:tools|tool_schemas|tool_selection|tools_kwargs|interaction_kwargs|agent_name)", re.IGNORECASE
 )
-_WORD = re.compile(r"[\u3040-\u9fff]|[^\s\u3040-\u9fff]+")  # Chinese and Japanese have no spaces
 
 
 class ColumnReport(NamedTuple):
@@ -210,24 +201,18 @@ def _check_unused_columns(reader: RowReader, unused: Sequence[str]) -> list[str]
     choices = _find_choice_columns(candidates, contents)
     if not choices and settings.choices is None:
         choices = _find_unlabelled_choices(cells, contents, prompts)
-    doubtful = [name for name in choices if _may_list_solutions(name, cells[name], contents)]
     passages = [
         name
         for name in _find_unused_columns(list(hidden), {"choices": choices})
-        if not any(other.startswith(f"{name}.") for other in unused) and _is_passage(name, hidden[name], contents)
+        if not any(other.startswith(f"{name}.") for other in unused) and _is_surely_input(name, hidden[name], contents)
     ]
-    unclear = [
-        name for name in passages if not _is_surely_input(name, hidden[name], contents) or settings.question_file
-    ]
-    passages = [name for name in passages if name not in unclear]
-    unclear, choices = unclear + doubtful, [] if doubtful else choices
-    remedies, warnings = [], []
-    if unclear:
-        warnings.append(
-            f"{reader.source}: the model does not see {', '.join(map(repr, unclear))}. That is right for solutions and "
-            f"hidden tests, but a part of the question belongs in the template {settings.name('question')}"
-        )
-    if passages:
+    if any(_may_list_solutions(name, cells[name], contents) for name in choices):
+        choices = []
+    remedies = []
+    if passages and settings.question_file:
+        variables = " and ".join("{{" + format_template_variable(name) + "}}" for name in passages)
+        remedies.append(f"{variables} to {settings.question_file}")
+    elif passages:
         remedies.append(settings.format("question", _suggest_template(reader, passages)))
     if len(choices) > 1:
         is_complete = _look_like_choices(list(zip(*(cells[name] for name in choices), strict=True)), contents)
@@ -237,12 +222,11 @@ def _check_unused_columns(reader: RowReader, unused: Sequence[str]) -> list[str]
     elif choices:
         remedies.append(settings.format("choices", choices[0]))
     if not remedies:
-        return warnings
+        return []
     names = ", ".join(map(repr, [*passages, *choices]))
     return [
         f"{reader.source}: the model does not see {names}, which may be part of the question. "
-        f"For the whole question, add {' '.join(remedies)}",
-        *warnings,
+        f"For the whole question, add {' '.join(remedies)}"
     ]
 
 
@@ -353,43 +337,6 @@ def _look_like_choices(cells: Sequence[object], contents: Sequence[RowContent]) 
     if not rows or len(rows) < MIN_MATCHING_SHARE * sum(not is_empty_cell(cell) for cell in cells):
         return False
     return all(choices.labels for _, choices in rows) or bool(find_answer_formats(rows))
-
-
-def _is_passage(name: str, cells: Sequence[object], contents: Sequence[RowContent]) -> bool:
-    """Whether a column has varied prose or lists, and no worked solutions."""
-    if _PASSAGE_NAMES.search(name.removesuffix(".bytes")):
-        return True
-    if _OTHER_NAMES.search(name) or any(map(parse_messages, cells)):
-        return False
-    texts = [" ".join(flatten_to_texts(cell)) for cell in cells]
-    rows = [(text, content) for text, content in zip(texts, contents, strict=True) if text]
-    if len({text for text, _ in rows}) < max(2, len(rows) / 50):
-        return False
-    questions = {str(content.question) for content in contents}
-    is_ambiguous = len({(str(content.question), str(content.answer)) for content in contents}) > 1.1 * len(questions)
-    if any(isinstance(cell, list) and len(cell) > 1 for cell in cells):
-        return is_ambiguous or not _has_keywords(name, cells)
-    if _is_true_for_share(0.7, (_ends_with_reference(text, content.answer) for text, content in rows)):
-        return False
-    min_words = 2 if is_ambiguous else MIN_PASSAGE_WORDS
-    return _is_true_for_share(0.5, (len(_WORD.findall(text)) >= min_words for text, _ in rows))
-
-
-def _has_keywords(name: str, cells: Sequence[object]) -> bool:
-    """Whether a column of lists is named like keywords, or has a varying number of short terms."""
-    if _KEYWORD_NAMES.search(name):
-        return True
-    lists = [cell for cell in cells if isinstance(cell, list)]
-    lengths = Counter(map(len, lists))
-    return max(lengths.values()) < len(lists) / 2 and _is_true_for_share(
-        MIN_MATCHING_SHARE, (_is_keyword(member) for members in lists for member in members)
-    )
-
-
-def _is_keyword(member: object) -> bool:
-    if not isinstance(member, str) or member.endswith("."):
-        return False
-    return member[:2].isalpha() and len(_WORD.findall(member)) < MIN_PASSAGE_WORDS
 
 
 def _ends_with_reference(text: str, answer: object) -> bool:

@@ -97,34 +97,35 @@ def test_the_warning_has_the_setting_that_shows_the_choices(cells: dict[str, Any
     assert not find_warnings(setting, task=task)
 
 
-@pytest.mark.parametrize(
-    ("text", "is_passage"),
-    [
-        ("Ann owns {n} hens and sells most of their eggs.", True),
-        ("[{n}, 70, 80]", True),
-        ("We add both numbers and then we get {answer}.", False),
-        ("Shared under the same terms as the original book", False),
-        ("item-{n}", False),
-    ],
-)
-def test_an_unused_passage_is_found_by_its_content(text: str, is_passage: bool) -> None:
-    write_rows(lambda n: {"my text": text.format(n=n, answer=n + 100), "answer": n + 100})
-    assert "my text" in open_task().describe_columns(False)[0][0]
-    warnings = find_warnings()
-    assert len(warnings) == is_passage
-    assert not any("{{" in warning for warning in warnings)
+@both_tasks
+@pytest.mark.parametrize("name", ["my text", "code", "test", "kwargs", "function_body", "test_input"])
+@pytest.mark.parametrize("text", ["def f(x): return x + {n}", "[{n}, 70, 80]"])
+def test_other_unused_columns_are_listed_without_a_warning(name: str, text: str, task: str) -> None:
+    write_rows(lambda n: {name: text.format(n=n), "answer": n + 100})
+    opened = open_task(task=task)
+    opened.heldout()
+    notes, warnings = opened.describe_columns(False)
+    assert name in notes[0]
+    assert not warnings
 
 
 @both_tasks
-@pytest.mark.parametrize("name", ["my passage", "code", "sql", "function_body", "test_input"])
-def test_only_a_passage_is_advised_for_the_prompt(name: str, task: str) -> None:
+@pytest.mark.parametrize("name", ["my passage", "nums"])
+def test_a_passage_is_advised_for_the_prompt(name: str, task: str) -> None:
     write_rows(lambda n: {name: f"def f(x): return x + {n}", "answer": n + 100})
     [warning] = find_warnings(task=task)
-    assert ("{{" in warning) == (name == "my passage")
-    if "{{" in warning:
-        setting = shlex.split(warning)[-1].removeprefix("task.params.")
-        assert read_problems(setting, task=task)[0].prompt == "def f(x): return x + 0\nQ0?"
-        assert not find_warnings(setting, task=task)
+    setting = shlex.split(warning)[-1].removeprefix("task.params.")
+    assert read_problems(setting, task=task)[0].prompt == "def f(x): return x + 0\nQ0?"
+    assert not find_warnings(setting, task=task)
+
+
+def test_a_passage_is_advised_for_the_file_of_the_template() -> None:
+    write_rows(lambda n: {"passage": f"Ann owns {n} hens.", "answer": n + 100})
+    Path("prompt.txt").write_text("{{question}}")
+    [warning] = find_warnings("question_file=prompt.txt")
+    assert "{{passage}} to prompt.txt" in warning
+    Path("whole.txt").write_text("{{passage}} {{question}}")
+    assert not find_warnings("question_file=whole.txt")
 
 
 def test_accepted_answers_are_not_advised_as_choices() -> None:
