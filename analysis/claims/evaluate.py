@@ -52,7 +52,6 @@ from minrl.analysis.runs.untrained import add_untrained_variant
 from minrl.analysis.statistics.means import ALPHA, MIN_UNITS, InferenceScope, as_float
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.core.guessed_verdicts import GUESSED_KEYS
 
 EstimateFunction = Callable[[ComparisonRequest, UnitDifferences], EstimatedTest]
 ONLY_PASS_AT_ONE = Condition(
@@ -206,17 +205,14 @@ def _compute_verdicts(
     # The gain needs no correction: it can only take verdicts away.
     gain = tuple(run_test(catalogue.gain, test) for test in catalogue.gain.tests) if catalogue.gain else ()
     run_test = partial(run_test, gain=gain)
-    guessed = tuple(key for key in GUESSED_KEYS if key in runs.all_keys)
     for question, claims in catalogue.by_question.items():
-        findings = {
-            claim.id: [run_test(claim, replace(test, guessed_keys=guessed)) for test in claim.tests] for claim in claims
-        }
+        findings = {claim.id: [run_test(claim, test) for test in claim.tests] for claim in claims}
         tested = [claim for claim in claims if all(finding.measured for finding in findings[claim.id])]
         estimates = [list_test_estimates(findings[claim.id]) for claim in tested]
         decision = decide_claims(estimates, family=families[question]) if tested else None
         for claim in claims:
             decided = (decision, tested.index(claim)) if decision and claim in tested else None
-            beside = tuple(run_test(claim, replace(test, guessed_keys=guessed)) for test in claim.beside)
+            beside = tuple(run_test(claim, test) for test in claim.beside)
             verdict = _build_verdict(
                 claim, findings[claim.id], beside, runs, catalogue, decided, advice, families[question]
             )

@@ -12,7 +12,7 @@ import numpy as np
 
 from minrl.analysis.compare.conditions import Condition, ConditionState
 from minrl.analysis.compare.estimator import two_sided_p_value
-from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, get_endpoint
+from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, choose_runs_measure, get_endpoint
 from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.statistics.means import Array, estimate_mean
@@ -59,8 +59,9 @@ def _have_all_cells_fallen(runs: Runs) -> bool:
 
 def _compute_score_changes(histories: RunHistories) -> Array:
     """Late held-out accuracy minus that at step 0 [runs]; NaN if either is missing."""
-    before = histories.curve(HELD_OUT_PREFIX).reindex(columns=[0]).to_numpy(dtype=float)[:, 0]
-    return np.asarray(histories.values(get_endpoint("score")) - before)
+    endpoint = get_endpoint("score", choose_runs_measure(histories.runs))
+    before = histories.curve(endpoint.key).reindex(columns=[0]).to_numpy(dtype=float)[:, 0]
+    return np.asarray(histories.values(endpoint) - before)
 
 
 def are_still_like_base(runs: Runs, variants: Collection[str]) -> bool:
@@ -100,7 +101,7 @@ def _compute_scaled_changes(histories: RunHistories) -> list[Array]:
     """For each logged curve, how far the runs end from their start [runs], in units of the smallest change."""
 
     def measure_endpoint(endpoint: str) -> Array:
-        return histories.values(get_endpoint(endpoint))
+        return histories.values(get_endpoint(endpoint, choose_runs_measure(histories.runs)))
 
     with np.errstate(divide="ignore", invalid="ignore"):
         changes = [

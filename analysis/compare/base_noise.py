@@ -28,7 +28,12 @@ def estimate_shared_base_variance(runs: ComparedRuns, measured: Mapping[str, Run
     shared = [scores[0] for scores in scores_by_base.values() if len(scores) > 1 and (is_final or not np.ptp(scores))]
     if not shared or len(runs.sides[0]) < 2:
         return 0.0
-    if is_final and runs.max_score == 1 and (responses := _count_final_responses(runs)):
+    if (
+        is_final
+        and not runs.endpoint.is_mean_score
+        and runs.max_score == 1
+        and (responses := _count_final_responses(runs))
+    ):
         variances = [score * (1 - score) / responses for score in shared]
     else:
         variances = [float(np.var([measured[run].value for run in runs.sides[0]], ddof=1))] * len(shared)

@@ -46,9 +46,10 @@ from minrl.analysis.measures.statuses import FAILED_STATUSES, CompletionStatus, 
 from minrl.analysis.runs import Runs, find_seedless_run_ids, get_import_metadata, has_custom_trainer, is_imported
 from minrl.analysis.runs.replicates import BASE_SEED, list_base_seeds
 from minrl.analysis.statistics.means import MIN_UNITS
-from minrl.core import keys
+from minrl.core import keys, run_score
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
+from minrl.core.guessed_verdicts import GUESSED_KEYS
 from minrl.core.values import join_truncated, pluralize
 
 _STUDY_FILE_KEYS = ("study_files", "main", "stated")  # what a study file adds to the plan
@@ -125,6 +126,9 @@ def _choose_metrics(comparisons: Comparisons, runs: Runs, endpoints: Sequence[st
         if last_steps[last_steps.index.isin(needed)].max() < last_steps.max():  # it shows the length of training
             needed.add(str(last_steps.idxmax()))
     needed.update(_CHECKED_METRICS)
+    if not comparisons.measure.is_share:
+        needed.update(comparisons.get_endpoint_definition(name).key for name in (*endpoints, "score"))
+        needed.update((run_score.FINAL + keys.SCORE, *GUESSED_KEYS))
     predicates = [is_problem_count, is_training_length, is_numeric_eval_setting, is_sampling_setting]
     if runs.has_one_step:
         predicates.append(is_length_limit)

@@ -15,7 +15,7 @@ from minrl.analysis.compare.compared_runs import ComparedRuns
 from minrl.analysis.compare.conditions import SAME_MEASURE, Condition, make_acceptable_failure
 from minrl.analysis.compare.estimator import two_sided_p_value
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
-from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, SET_ACCURACY
+from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, SET_ACCURACY, SET_SCORE
 from minrl.analysis.measures.evaluation_settings import is_model_setting, is_sampling_setting
 from minrl.analysis.runs import UNTRAINED_SUFFIX
 from minrl.analysis.runs.replicates import BASE_SEED, get_base_weights_ids
@@ -91,6 +91,8 @@ def _list_curve_keys(runs: ComparedRuns) -> list[str]:
             curves.append(key)
         elif match := SET_ACCURACY.fullmatch(key):
             curves.append(keys.val_key(match["set"], keys.AVERAGE_AT))
+        elif match := SET_SCORE.fullmatch(key):
+            curves.append(keys.val_key(match["set"], keys.SCORE))
         else:
             curves.append(HELD_OUT_PREFIX)
     return curves

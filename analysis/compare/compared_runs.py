@@ -106,6 +106,8 @@ class ComparedRuns:
     @cached_property
     def is_accuracy(self) -> bool:
         """Whether the result on each problem is between 0 and `max_score`."""
+        if self.endpoint.is_mean_score:
+            return False
         return self.endpoint.is_share or all(is_accuracy(classify_metric(key)) for key in self.metrics)
 
     def read_counts(self, name: str) -> dict[str, float]:

@@ -48,9 +48,10 @@ from minrl.analysis.measures.endpoints import (
     LOG_RATIO,
     SHARE,
     Endpoint,
+    choose_runs_measure,
     get_endpoint,
     late_mean,
-    rename_accuracy_endpoint,
+    name_k_of_pass,
     with_declared_unit,
 )
 from minrl.analysis.measures.headlines import choose_headline_endpoints, classify_metric, is_accuracy
@@ -152,6 +153,7 @@ class Comparisons:
                 runs = replace(runs.select(selected_variants or variants), known_missing=missing)
         runs = with_benchmark_mean(runs)
         self.runs = runs
+        self.measure = choose_runs_measure(runs)
         self._checks = checks
         others = [*pooled.runs["variant"].unique(), *planned]
         self.variants = [name for name in dict.fromkeys(map(str, [*present, *others])) if name in (variants or [name])]
@@ -216,7 +218,8 @@ class Comparisons:
         is_benchmark = endpoint in (BENCHMARK_MEAN, *self.benchmarks.values())
         same_scale = list(map(self.get_endpoint_definition, self.benchmarks.values())) if is_benchmark else [definition]
         values = [value for related in same_scale for value in self.histories.values(related).tolist()]
-        scale = compute_display_scale(values, is_benchmark or is_accuracy(classify_metric(definition.key)))
+        is_score = not definition.is_mean_score and (is_benchmark or is_accuracy(classify_metric(definition.key)))
+        scale = compute_display_scale(values, is_score)
         return 1.0 if definition.unit and scale >= TINY_SCALE else scale
 
     def variant_mean(self, variant: str, endpoint: str, against: str | None = None) -> float:
@@ -301,8 +304,9 @@ class Comparisons:
             suggestion = did_you_mean(endpoint, known_names, most=3)
             hint = f"{suggestion}; endpoints: {', '.join(ENDPOINTS)}"
             raise ConfigError(f"{endpoint!r} is neither an endpoint nor a metric of these runs{hint}")
-        definition = with_declared_unit(self._build_benchmark_mean() if is_mean else get_endpoint(endpoint), runs)
-        definition = rename_accuracy_endpoint(label_end_score(endpoint, definition, runs.all_keys), runs)
+        definition = self._build_benchmark_mean() if is_mean else get_endpoint(endpoint, self.measure)
+        definition = label_end_score(endpoint, with_declared_unit(definition, runs), runs.all_keys, self.measure)
+        definition = name_k_of_pass(definition, complete_metric_key(definition.key, runs.logged))
         if name := next((name for name, key in self.benchmarks.items() if key == endpoint), None):
             definition = definition.with_description(*label_end_metric(endpoint, name))
         is_final_score = runs.has_one_step or (
@@ -315,7 +319,8 @@ class Comparisons:
     def _build_benchmark_mean(self) -> Endpoint:
         parts = tuple(self.benchmarks.values())
         unit = SHARE if all(get_endpoint(key).is_share for key in parts) else ""
-        return Endpoint("", unit, BENCHMARK_MEAN, late_mean, parts).with_description(
+        is_mean_score = all(get_endpoint(key, self.measure).is_mean_score for key in parts)
+        return Endpoint("", unit, BENCHMARK_MEAN, late_mean, parts, is_mean_score=is_mean_score).with_description(
             *label_end_metric(parts[0], f"mean of {len(parts)} benchmarks")
         )
 
@@ -368,6 +373,7 @@ class Comparisons:
     def _estimate_mean(self, request: ComparisonRequest, values: UnitDifferences) -> PairedDifference:
         metric = request.endpoint
         definition, scale = self.get_endpoint_definition(metric), self.display_scale(metric)
+        definition = name_k_of_pass(definition, request.logged_key)  # these runs may have a smaller k than others
         sides = request.of, request.against
         difference = estimate_difference(*sides, definition, self.budget, values, self.looks, scale)
         without_collapsed = difference.without_collapsed and replace(difference.without_collapsed, metric=metric)
@@ -417,7 +423,7 @@ class Comparisons:
         of: the variants that are compared with `against`. None if it would help little, or if the evaluations are not
         recorded.
         """
-        if self.budget is not XAxis.step:
+        if self.budget is not XAxis.step or not self.measure.is_share:  # only verdicts are recorded by problem
             return None
         requests_and_values = (self._subtract_runs(self._select_runs(variant, against), STEADY_SCORE) for variant in of)
         for endpoint, group in groupby(requests_and_values, lambda pair: pair[0].endpoint):
@@ -426,6 +432,8 @@ class Comparisons:
 
     def width(self, of: str, against: str) -> WidthBreakdown | None:
         """What causes the width of the interval of held-out accuracy; None if this is not recorded."""
+        if not self.measure.is_share:
+            return None
         request, values = self._subtract_runs(self._select_runs(of, against), STEADY_SCORE)
         return self._widths.decompose(request.endpoint, values)
 

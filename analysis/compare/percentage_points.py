@@ -15,7 +15,9 @@ def percentage_point_size(difference: PairedDifference) -> float | None:
     """The size of one point: 0.01 for an accuracy as a share, and 1 for one in percent. None for other metrics."""
     if difference.unit == SHARE:
         return 0.01
-    if difference.unit or not is_accuracy(classify_metric(get_endpoint(difference.metric).key)):
+    if difference.unit or difference.definition.is_mean_score:
+        return None
+    if not is_accuracy(classify_metric(get_endpoint(difference.metric).key)):
         return None
     largest = max((abs(value) for value in difference.by_run.values() if isfinite(value)), default=0.0)
     if largest <= 1 and ("%" in difference.metric or split_into_word_set(difference.metric) & {"pct", "percent"}):

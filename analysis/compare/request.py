@@ -12,11 +12,11 @@ import numpy as np
 
 from minrl.analysis.measures.budget import endpoint_supports_budget
 from minrl.analysis.measures.end_scores import END_SCORE_ALIASES
-from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint, get_endpoint
+from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint, get_endpoint, name_k_of_pass
 from minrl.analysis.measures.histories import AfterStop
-from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS, PairEndpoint
+from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS, PairEndpoint, define_pair_endpoints
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.core.guessed_verdicts import rename_accuracy
+from minrl.core.run_score import ACCURACY, Measure
 
 SideWeights = tuple[float, ...] | None  # None for equal weights
 
@@ -79,16 +79,21 @@ class ComparisonRequest:
     custom_endpoint: Endpoint | None = None  # if `endpoint` is not built in, such as one from a claims file
     budget: XAxis = XAxis.step
     share: float | None = None
-    guessed_keys: tuple[str, ...] = field(default=(), compare=False)  # those of `GUESSED_KEYS` that the runs have
+    # These two depend on the compared runs (`with_common_endpoint`).
+    measure: Measure = field(default=ACCURACY, compare=False)
+    logged_key: str = field(default="", compare=False)  # the endpoint's metric, with its k
 
     @cached_property
     def measured(self) -> Endpoint | PairEndpoint:
         """The endpoint. Its description names the budget, unless it is the step."""
         if self.endpoint in PAIR_ENDPOINTS:
-            pair = PAIR_ENDPOINTS[self.endpoint]
-            return replace(pair, words=rename_accuracy(pair.words, self.guessed_keys))
-        endpoint = self.custom_endpoint or get_endpoint(self.endpoint)
-        return replace(endpoint, words=rename_accuracy(endpoint.words, self.guessed_keys) + self.budget.at_equal)
+            return define_pair_endpoints(self.measure)[self.endpoint]
+        endpoint = name_k_of_pass(self.custom_endpoint or get_endpoint(self.endpoint, self.measure), self.logged_key)
+        return replace(endpoint, words=endpoint.words + self.budget.at_equal)
+
+    @property
+    def guessed_keys(self) -> tuple[str, ...]:
+        return ()
 
     @property
     def compared_at(self) -> XAxis:

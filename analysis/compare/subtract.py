@@ -33,6 +33,7 @@ from minrl.analysis.compare.unit_differences import (
 from minrl.analysis.measures.end_scores import EndScoreResolver
 from minrl.analysis.measures.endpoints import (
     Endpoint,
+    choose_runs_measure,
     get_endpoint,
     with_declared_unit,
 )
@@ -49,13 +50,14 @@ from minrl.analysis.statistics.unpaired import is_confounded_by_base
 def with_common_endpoint(
     pool: Runs, selection: RunSelection, request: ComparisonRequest, options: ComparisonOptions
 ) -> ComparisonRequest:
-    """Replaces an endpoint such as end_score by the evaluation that the compared runs have (`EndScoreResolver`)."""
-    ends = (
-        EndScoreResolver(RunHistories(pool).select_runs(selection.run_ids))
-        if selection.runs
-        else EndScoreResolver(RunHistories(pool))
-    )
-    return replace(request, endpoint=ends.resolve(request.endpoint, selection.list_compared_ids(options.unpaired)))
+    """Replaces an endpoint such as end_score by the evaluation that the compared runs have (`EndScoreResolver`).
+
+    It also adds what their result measures, and the k of their pass@k.
+    """
+    histories = RunHistories(pool).select_runs(selection.run_ids) if selection.runs else RunHistories(pool)
+    name = EndScoreResolver(histories).resolve(request.endpoint, selection.list_compared_ids(options.unpaired))
+    logged_key = histories.resolve_key(get_endpoint(name).key)
+    return replace(request, endpoint=name, measure=choose_runs_measure(pool), logged_key=logged_key)
 
 
 def compute_unit_differences(
@@ -67,7 +69,9 @@ def compute_unit_differences(
         and get_import_metadata(pool).get("stated")
         and isinstance(request.measured, Endpoint)
     ):
-        request = replace(request, custom_endpoint=with_declared_unit(get_endpoint(request.endpoint), pool))
+        request = replace(
+            request, custom_endpoint=with_declared_unit(get_endpoint(request.endpoint, request.measure), pool)
+        )
     key = UnitDifferences, selection, request.measured, request.budget, repr(request.at), request.share, options
     return pool.cached(key, lambda: _compute_uncached(pool, selection, request, options))  # claims share tests
 

@@ -48,6 +48,13 @@ from minrl.core.terminal import with_progress_bar
 METRIC_KEYS = (
     "reward/accuracy",
     *GUESSED_KEYS,
+    keys.REWARD_SCORE,
+    f"*/*/{keys.SCORE}",
+    f"*/{keys.VAL_ALL}/greedy_*",
+    f"*/{keys.VAL_ALL}/{keys.CUT_OFF}",
+    keys.RESPONSE_LENGTH_CLIP_RATIO,
+    "averaged/*/pass_at_*",
+    "base_final/*/pass_at_*",
     "rollout/*",
     "group/*",
     "perf/*",
@@ -75,18 +82,22 @@ FIGURES: Mapping[str, CurveFigure] = {
     "learning_curves": CurveFigure(draw_learning_curves, curves_skip_reason),
     "ablation": CurveFigure(draw_ablation_curves, FigureRequirements((keys.REWARD_ACCURACY,))),
     "overlay": CurveFigure(draw_dual_axis_overlay, overlay_skip_reason),
-    "group_composition": CurveFigure(draw_group_composition, FigureRequirements(("group/*",))),
+    "group_composition": CurveFigure(draw_group_composition, FigureRequirements(("group/*",), verdicts=True)),
     "seed_curves": CurveFigure(draw_seed_curves, FigureRequirements((keys.REWARD_ACCURACY,))),
     "seed_spread": CurveFigure(draw_seed_spread, seed_spread_skip_reason),
     "paper_figure_1": CurveFigure(
-        draw_paper_figure_1, FigureRequirements((_HELD_OUT_PATTERN,), ("raft", "raftpp", "grpo"), axes=False)
+        draw_paper_figure_1,
+        FigureRequirements((_HELD_OUT_PATTERN,), ("raft", "raftpp", "grpo"), axes=False, verdicts=True),
     ),
     "paper_figure_2": CurveFigure(
-        draw_paper_figure_2, FigureRequirements(_TRAINING_KEYS[:2], FIGURE_2_VARIANTS, least=3, axes=False)
+        draw_paper_figure_2,
+        FigureRequirements(_TRAINING_KEYS[:2], FIGURE_2_VARIANTS, least=3, axes=False, verdicts=True),
     ),
-    "paper_figure_3": CurveFigure(draw_paper_figure_3, FigureRequirements(_TRAINING_KEYS, PAPER_PAIR, axes=False)),
+    "paper_figure_3": CurveFigure(
+        draw_paper_figure_3, FigureRequirements(_TRAINING_KEYS, PAPER_PAIR, axes=False, verdicts=True)
+    ),
     "paper_figure_4": CurveFigure(
-        draw_paper_figure_4, FigureRequirements(_TRAINING_KEYS, FIGURE_4_VARIANTS, axes=False)
+        draw_paper_figure_4, FigureRequirements(_TRAINING_KEYS, FIGURE_4_VARIANTS, axes=False, verdicts=True)
     ),
 }
 
@@ -103,7 +114,7 @@ SUMMARIES: Mapping[str, SummaryFigure] = {
         draw_accuracy_vs_entropy, FigureRequirements((keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY))
     ),
     "pass_at_k": SummaryFigure(draw_pass_at_k, pass_at_k_skip_reason),
-    "divergence": SummaryFigure(draw_failure_rates, FigureRequirements((keys.REWARD_ACCURACY,))),
+    "divergence": SummaryFigure(draw_failure_rates, FigureRequirements((keys.REWARD_ACCURACY,), verdicts=True)),
 }
 
 FIGURES_WITH_BASELINE = ("result", "differences", "scores", "difficulty")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from minrl.analysis.figures.style import assign_series_styles
 from minrl.analysis.measures.curves import BAND_LABEL, BAND_LABEL_OVER_BASES
+from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.statuses import describe_incomplete_cells
 from minrl.analysis.runs import Runs, is_imported
@@ -35,7 +36,8 @@ def build_caption(runs: Runs, *notes: str, band: bool = True, paired: bool = Fal
     if model_and_task := describe_run_setup(runs):
         sweep += f": {model_and_task}"
     sentences = [sweep, _describe_seeds(runs, band, paired), *notes]
-    if has_guessed_verdicts(runs.all_keys) and not any(GUESSED_NOTE in note for note in notes if note):
+    shows_guessed_accuracy = has_guessed_verdicts(runs.all_keys) and choose_runs_measure(runs).is_share
+    if shows_guessed_accuracy and not any(GUESSED_NOTE in note for note in notes if note):
         sentences.append(GUESSED_NOTE.capitalize())
     if unfinished:
         sentences += _describe_incomplete_runs(runs)

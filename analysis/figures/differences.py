@@ -58,6 +58,7 @@ from minrl.analysis.figures.style import (
 )
 from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_metrics, find_untrained_variant
+from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints, is_measured_by
 from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.measures.statuses import describe_incomplete_cells
@@ -238,7 +239,8 @@ def _build_caption_notes(
     if window == 1 or get_appearance().window:
         notes.append(smoothing_note)
     elif not is_imported(runs):
-        notes.append(f"Curves are centred running means over {window} steps, except for held-out accuracy")
+        held_out = choose_runs_measure(runs).name
+        notes.append(f"Curves are centred running means over {window} steps, except for {held_out}")
     elif not all(panel.markers for panel in select_comparison_panels(runs)):
         notes.append(f"Curves without markers are centred running means over {window} values")
     if x is not XAxis.step:

@@ -26,10 +26,12 @@ from minrl.analysis.figures.findings import (
     get_variant_display_names,
 )
 from minrl.analysis.figures.grid import PlotlyDict, SubplotGrid
+from minrl.analysis.figures.needs import NO_VERDICTS_REASON
 from minrl.analysis.figures.panels import make_held_out_panel
 from minrl.analysis.figures.style import MUTED_COLOUR, TEXT_COLOUR, SeriesStyle, assign_escaped_styles
 from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.end_scores import STEADY_SCORE
+from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_setting_value
@@ -116,6 +118,8 @@ def draw_effect_by_difficulty(
 
 def difficulty_skip_reason(runs: Runs) -> str | None:
     """Why there is nothing to draw; None if an axis changes the share of all-wrong groups."""
+    if not choose_runs_measure(runs).is_share:
+        return NO_VERDICTS_REASON
     if runs.runs["variant"].nunique() < 2:
         return "it needs two variants"
     if keys.GROUP_ALL_WRONG not in runs.logged:

@@ -35,8 +35,10 @@ from minrl.analysis.figures.needs import find_preset_labels
 from minrl.analysis.figures.panels import (
     ACCURACY_PANEL,
     ENTROPY_PANEL,
+    SCORE_PANEL,
     MetricPanel,
     choose_kl_panel,
+    choose_training_panel,
     describe_score_source,
     make_held_out_panel,
 )
@@ -50,6 +52,7 @@ from minrl.analysis.figures.style import (
 )
 from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.end_scores import STEADY_SCORE
+from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.outcomes import find_end_accuracy_key
 from minrl.analysis.measures.statuses import CompletionStatus, format_status_counts
 from minrl.analysis.runs import Runs
@@ -69,7 +72,7 @@ from minrl.core.values import join_truncated
 
 _ROW_HEIGHT = 23  # pixels
 _MAX_CHANGE_NAME_LENGTH = 50  # letters; a longer list of settings is left out of the finding
-_ENDPOINTS = {ACCURACY_PANEL.key: "accuracy_late"}
+_ENDPOINTS = {ACCURACY_PANEL.key: "accuracy_late", SCORE_PANEL.key: "accuracy_late"}
 _FILTER_SETTINGS = ("algorithm.keep_all_*", "algorithm.random_removal")
 _BASELINE_SETTINGS = ("algorithm.baseline",)
 # The settings in which the presets of a known effect differ. The runs' variant may have further settings.
@@ -226,7 +229,7 @@ def draw_effects_forest_plot(runs: Runs) -> Drawing:
         "Late: mean over the last quarter of the steps; all over sampled responses, before any filter",
     ]
     if outcomes[0].markers:
-        notes.append(f"Held-out accuracy: {describe_score_source(outcomes[0].key)}")
+        notes.append(f"{outcomes[0].title}: {describe_score_source(outcomes[0].key)}")
     notes += list_scored_sample_notes(runs)
     differences = [difference for row in measured for difference in row.differences.values()]
     if any(
@@ -298,7 +301,7 @@ def _to_curve_columns(estimates: pd.DataFrame) -> pd.DataFrame:
 def _describe_significant_effects(runs: Runs, rows: Sequence[_ForestPlotRow]) -> str:
     """How many effects in the first panel are significant when all are tested together, and the largest of them."""
     key = _build_outcome_panels(runs)[0].key
-    if _build_outcome_panels(runs)[0].unit != ACCURACY_PANEL.unit or has_tuning_runs(runs):
+    if _build_outcome_panels(runs)[0].unit != choose_training_panel(runs).unit or has_tuning_runs(runs):
         return ""
     ranked = zip(rows, apply_holm_correction([row.differences[key] for row in rows]), strict=True)
     tested = [(row, result) for row, result in ranked if result.difference.is_tested]
@@ -397,14 +400,15 @@ def _list_measurable_effects(runs: Runs) -> list[tuple[EffectContrast, str, dict
 
 def _build_outcome_panels(runs: Runs) -> list[MetricPanel]:
     """The outcomes for comparing variants, as panels whose titles state when they are measured."""
-    logged = [panel for panel in (ACCURACY_PANEL, ENTROPY_PANEL, choose_kl_panel(runs)) if panel.key in runs.logged]
+    panels = (choose_training_panel(runs), ENTROPY_PANEL, choose_kl_panel(runs))
+    logged = [panel for panel in panels if panel.key in runs.logged]
     logged[1:] = reversed(logged[1:])  # after accuracy, KL comes before entropy
     late = [MetricPanel(panel.key, f"{panel.title}, late", panel.unit) for panel in logged]
     evaluated = make_held_out_panel(runs)
     if evaluated is None:
         return late
     key = find_end_accuracy_key(runs, evaluated.key)
-    held_out_outcome = MetricPanel(key, "Held-out accuracy", evaluated.unit, markers=True)
+    held_out_outcome = MetricPanel(key, choose_runs_measure(runs).name.capitalize(), evaluated.unit, markers=True)
     return [held_out_outcome, *late]
 
 

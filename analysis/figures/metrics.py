@@ -18,12 +18,12 @@ from minrl.analysis.figures.findings import (
     list_imported_run_notes,
     mean_by_grid_cell,
 )
-from minrl.analysis.figures.guessed_verdicts import relabel_guessed_accuracy
 from minrl.analysis.figures.needs import FigureRequirements
 from minrl.analysis.figures.panels import (
     ACCURACY_PANEL,
     ENTROPY_PANEL,
     choose_kl_panel,
+    choose_training_panel,
     describe_measured_responses,
     draw_curve_panels,
     get_metric_descriptions,
@@ -32,7 +32,7 @@ from minrl.analysis.figures.panels import (
     make_metric_panel,
 )
 from minrl.analysis.measures.benchmarks import with_benchmark_mean
-from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, get_endpoint
+from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, choose_runs_measure, get_endpoint
 from minrl.analysis.measures.lookup import resolve_metric_name
 from minrl.analysis.measures.metric_aliases import map_imported_metric_names
 from minrl.analysis.measures.outcomes import compute_late_means, read_step_0_values
@@ -54,7 +54,7 @@ def draw_learning_curves(runs: Runs, x: XAxis) -> Drawing:
         columns = 3 if len(panels) > 4 and not any(panel.unit for panel in panels) else min(2, len(panels))
         heading = FigureHeading("Learning curves", ". ".join(filter(None, findings)))
         return draw_curve_panels("learning_curves", runs, x, panels, columns, [], heading)
-    panels = [ACCURACY_PANEL]
+    panels = [choose_training_panel(runs)]
     if held_out_panel := make_held_out_panel(runs):
         panels.append(held_out_panel)
     panels += [ENTROPY_PANEL, choose_kl_panel(runs)]
@@ -74,15 +74,19 @@ def curves_skip_reason(runs: Runs) -> str | None:
 @empty_while_running
 def _describe_held_out_change(runs: Runs) -> str:
     """How much held-out accuracy has changed."""
-    held_out_panel = make_held_out_panel(runs)
+    held_out_panel, measure = make_held_out_panel(runs), choose_runs_measure(runs)
     if held_out_panel is None:
-        return describe_late_means(runs, {ACCURACY_PANEL.key: "training accuracy"})
+        return describe_late_means(runs, {measure.training_key: measure.training_name})
     before = read_step_0_values(runs, held_out_panel.key).dropna()
     after = compute_late_means(runs, held_out_panel.key)
     if before.empty or after.isna().all():
         return ""
-    last = format_values_or_range(runs, 100 * mean_by_grid_cell(runs, after), PERCENT_FORMAT)
-    return f"Held-out curve: {before.mean():.1%} before training, late in training {last} ({describe_averaging(runs)})"
+    means, first = mean_by_grid_cell(runs, after), measure.format(before.mean())
+    if measure.is_share:
+        last = format_values_or_range(runs, 100 * means, PERCENT_FORMAT)
+    else:
+        last = format_values_or_range(runs, means, "")
+    return f"Held-out curve: {first} before training, late in training {last} ({describe_averaging(runs)})"
 
 
 def draw_ablation_curves(runs: Runs, x: XAxis) -> Drawing:
@@ -90,7 +94,8 @@ def draw_ablation_curves(runs: Runs, x: XAxis) -> Drawing:
     heading = FigureHeading(
         "Reward, KL and entropy of every variant", describe_late_means(runs, get_metric_descriptions(runs))
     )
-    panels = [REWARD_PANEL, choose_kl_panel(runs), ENTROPY_PANEL]
+    reward_panel = REWARD_PANEL if choose_runs_measure(runs).is_share else choose_training_panel(runs)
+    panels = [reward_panel, choose_kl_panel(runs), ENTROPY_PANEL]
     return draw_curve_panels(
         "ablation", runs, x, panels, 3, [describe_measured_responses(runs)], heading, is_smoothed=True
     )
@@ -109,13 +114,13 @@ def draw_metric_curves(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Draw
     panels = [make_metric_panel(runs, key) for key in metric_keys]
     heading = FigureHeading("Logged metrics", describe_late_means(runs, {panel.key: panel.title for panel in panels}))
     notes = list_scored_sample_notes(runs) if any(panel.key.startswith("rollout/") for panel in panels) else []
-    drawing = draw_curve_panels("metrics", runs, x, panels, min(2, len(panels)), notes, heading, smooth_markers=True)
-    return relabel_guessed_accuracy(drawing, runs)
+    return draw_curve_panels("metrics", runs, x, panels, min(2, len(panels)), notes, heading, smooth_markers=True)
 
 
 def _resolve_metric_key(runs: Runs, name: str) -> str:
     """The metric for a name that `minrl compare --metric` accepts, or `name` itself."""
-    key = get_endpoint(resolve_metric_name(name, runs, map_imported_metric_names([runs]))).key
+    resolved = resolve_metric_name(name, runs, map_imported_metric_names([runs]))
+    key = get_endpoint(resolved, choose_runs_measure(runs)).key
     if key == HELD_OUT_PREFIX and (held_out_panel := make_held_out_panel(runs)):
         return held_out_panel.key
     return key if key in runs.logged else name

@@ -7,14 +7,16 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
 from minrl.analysis.figures.canvas import Drawing
-from minrl.analysis.figures.guessed_verdicts import relabel_guessed_accuracy
 from minrl.analysis.figures.style import normalize_variant_name
 from minrl.analysis.measures.benchmarks import with_benchmark_mean
+from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.slices import select_fullest_axis_values
+
+NO_VERDICTS_REASON = 'it counts correct responses, and no rule defines "correct" (task.correct_from)'
 
 
 @dataclass(frozen=True)
@@ -25,14 +27,18 @@ class FigureRequirements:
     variants: presets, of which at least `least` must be present.
     axes: whether a sweep with axes, and thus several curves per variant, can be drawn. If not, the runs are restricted
     to the axis values with most of `variants`, if there is one such combination.
+    verdicts: it is about correct responses, so runs without a rule for "correct" cannot be drawn.
     """
 
     metrics: tuple[str, ...] = ()
     variants: tuple[str, ...] = ()
     least: int = 2
     axes: bool = True
+    verdicts: bool = False
 
     def __call__(self, runs: Runs) -> str | None:
+        if self.verdicts and not choose_runs_measure(runs).is_share:
+            return NO_VERDICTS_REASON
         if len(present := find_preset_labels(runs, self.variants)) < self.least and self.variants:
             available = f"only {', '.join(present)}" if present else "none"
             return f"it needs {self.least} of {', '.join(self.variants)}; the runs have {available}"
@@ -76,7 +82,7 @@ class CurveFigure(_FigureDefinition):
 
     def __call__(self, runs: Runs, x: XAxis) -> Drawing | None:
         selected = self._select_runs(runs)
-        return None if self.needs(selected) else relabel_guessed_accuracy(self.draw(selected, x), runs)
+        return None if self.needs(selected) else self.draw(selected, x)
 
 
 class SummaryFigure(_FigureDefinition):
@@ -84,7 +90,7 @@ class SummaryFigure(_FigureDefinition):
 
     def __call__(self, runs: Runs) -> Drawing | None:
         selected = self._select_runs(runs)
-        return None if self.needs(selected) else relabel_guessed_accuracy(self.draw(selected), runs)
+        return None if self.needs(selected) else self.draw(selected)
 
 
 def pool_runs_for_figures(runs: Runs) -> Runs:

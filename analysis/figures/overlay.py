@@ -10,11 +10,11 @@ from minrl.analysis.figures.findings import describe_late_means
 from minrl.analysis.figures.grid import PlotlyDict, SubplotGrid
 from minrl.analysis.figures.needs import find_preset_labels
 from minrl.analysis.figures.panels import (
-    ACCURACY_PANEL,
     ENTROPY_PANEL,
     MetricPanel,
     choose_kl_panel,
     choose_smoothing_window,
+    choose_training_panel,
     get_metric_descriptions,
     get_series_styles,
     list_unplotted_kl_keys,
@@ -24,6 +24,7 @@ from minrl.analysis.figures.panels import (
 from minrl.analysis.figures.ranges import add_off_axis_arrows, find_metric_axis_limits, pad_axis_range
 from minrl.analysis.figures.units import PERCENT
 from minrl.analysis.measures.curves import compute_mean_curves
+from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.scoring import list_scored_sample_notes
@@ -31,7 +32,7 @@ from minrl.analysis.runs.scoring import list_scored_sample_notes
 MAX_SERIES = 3  # series that can be distinguished if each has two lines in a panel
 PAPER_PAIR = ("raftpp", "grpo")
 SECONDARY_DASH = "dot"
-OVERLAY_TITLES = ("Accuracy and entropy", "Accuracy and KL to the base")
+OVERLAY_TITLES = ("Accuracy and entropy", "Accuracy and KL to the base")  # of the paper's figure 3
 # Arguments for `make_subplot_grid`.
 DUAL_AXIS_LAYOUT: PlotlyDict = {"secondary_y": True, "horizontal_spacing": 0.17, "right": 24}
 SECONDARY_AXIS_STYLE: PlotlyDict = {"secondary_y": True, "showgrid": False, "rangemode": "tozero", "tickmode": "auto"}
@@ -42,12 +43,15 @@ def draw_dual_axis_overlay(runs: Runs, x: XAxis) -> Drawing:
     runs = _select_paper_pair_if_crowded(runs)
     styles = get_series_styles(runs)
     window, smoothing_note = choose_smoothing_window(runs)
-    note = "Solid: training accuracy, left axis; dotted: entropy or KL, right axis"
+    measure = choose_runs_measure(runs)
+    word = measure.word.capitalize()
+    note = f"Solid: {measure.training_name}, left axis; dotted: entropy or KL, right axis"
     legend_names = [style.name for style in styles.values()]
-    heading = FigureHeading("Accuracy with entropy and KL", describe_late_means(runs, get_metric_descriptions(runs)))
+    heading = FigureHeading(f"{word} with entropy and KL", describe_late_means(runs, get_metric_descriptions(runs)))
     text = build_caption(runs, note, smoothing_note, *list_scored_sample_notes(runs), band=False)
-    figure = make_subplot_grid(OVERLAY_TITLES, 2, 310, legend_names, text, heading, **DUAL_AXIS_LAYOUT)
-    data = add_dual_axis_panels(figure, runs, x, ACCURACY_PANEL, choose_kl_panel(runs))
+    titles = [f"{word} and entropy", f"{word} and KL to the base"]
+    figure = make_subplot_grid(titles, 2, 310, legend_names, text, heading, **DUAL_AXIS_LAYOUT)
+    data = add_dual_axis_panels(figure, runs, x, choose_training_panel(runs), choose_kl_panel(runs))
     configure_shared_x_axis(figure, data, x.label)
     add_legend(figure, styles, dash="solid")
     not_shown = tuple(

@@ -25,7 +25,7 @@ from minrl.analysis.figures.style import SeriesStyle, assign_escaped_styles
 from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_metrics
 from minrl.analysis.measures.curves import compute_mean_curves
-from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, get_endpoint
+from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, choose_runs_measure, get_endpoint
 from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints
 from minrl.analysis.measures.metric_aliases import map_imported_metric_names
 from minrl.analysis.measures.outcomes import describe_final_evaluation, find_held_out_keys
@@ -36,6 +36,7 @@ from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 
 ACCURACY_UNIT = "share correct"
+SCORE_UNIT = "mean score"
 Curve = Mapping[str, Array]  # x, mean, low, high and seeds [steps]
 
 
@@ -55,10 +56,11 @@ class MetricPanel:
     @property
     def range_mode(self) -> str:
         """Entropy and KL start at zero. For accuracy this would only compress the curves."""
-        return "normal" if self.unit in (ACCURACY_UNIT, "") else "tozero"
+        return "normal" if self.unit in (ACCURACY_UNIT, SCORE_UNIT, "") else "tozero"
 
 
 ACCURACY_PANEL = MetricPanel(keys.REWARD_ACCURACY, "Training accuracy", ACCURACY_UNIT)
+SCORE_PANEL = MetricPanel(keys.REWARD_SCORE, "Training score", SCORE_UNIT)
 ENTROPY_PANEL = MetricPanel(keys.ROLLOUT_ENTROPY, "Entropy", "nats per token")
 KL_K3_PANEL = MetricPanel(keys.ROLLOUT_KL_K3, "KL to the base", "nats per token (k3)")
 # Figures show k1, as claims do, because a single spike of k3 in one run can dominate a mean over ten. k3 is only for
@@ -67,6 +69,7 @@ KL_K1_PANEL = MetricPanel(keys.ROLLOUT_KL_K1, KL_K3_PANEL.title, "nats per token
 # Names of these metrics in findings.
 METRIC_DESCRIPTIONS = {
     ACCURACY_PANEL.key: "training accuracy",
+    SCORE_PANEL.key: "training score",
     ENTROPY_PANEL.key: "entropy",
     KL_K3_PANEL.key: "KL to the base",
 }
@@ -81,9 +84,10 @@ LATE_MEAN_TEXT = "the mean over the last quarter of the steps"
 
 def describe_measured_responses(runs: Runs) -> str:
     """For captions: the responses on which the metrics of training were measured."""
+    title = choose_training_panel(runs).title
     if sample := describe_scored_sample(runs):
-        return f"Training accuracy is over all responses, before any filter. Entropy and KL come from {sample}"
-    return "Training accuracy, entropy and KL are over all sampled responses, before any filter"
+        return f"{title} is over all responses, before any filter. Entropy and KL come from {sample}"
+    return f"{title}, entropy and KL are over all sampled responses, before any filter"
 
 
 def choose_smoothing_window(runs: Runs, by_default: bool = True, panels: Sequence[MetricPanel] = ()) -> tuple[int, str]:
@@ -185,14 +189,19 @@ def get_series_styles(runs: Runs) -> dict[str, SeriesStyle]:
     return {series: style for series, style in assign_escaped_styles(runs.points).items() if series in selected}
 
 
+def choose_training_panel(runs: Runs) -> MetricPanel:
+    """The panel of the training accuracy, or of the training score if the runs' result is a score."""
+    return ACCURACY_PANEL if choose_runs_measure(runs).is_share else SCORE_PANEL
+
+
 def make_held_out_panel(runs: Runs) -> MetricPanel | None:
     """Makes the panel of average@k over all held-out problems, for the largest k; None if nothing was evaluated."""
     key, k = find_held_out_keys(runs).get(keys.VAL_ALL, ("", 0))
-    return (
-        MetricPanel(key, f"Held-out accuracy during training (average@{k})", ACCURACY_UNIT, markers=True)
-        if key
-        else None
-    )
+    if not key:
+        return None
+    measure = choose_runs_measure(runs)
+    title = f"{measure.name.capitalize()} during training (average@{k})"
+    return MetricPanel(key, title, choose_training_panel(runs).unit, markers=True)
 
 
 def describe_score_source(key: str) -> str:
@@ -217,9 +226,8 @@ def list_unplotted_kl_keys(runs: Runs, panels: Sequence[MetricPanel]) -> list[st
 
 def get_metric_descriptions(runs: Runs) -> dict[str, str]:
     """The names of accuracy, entropy and KL in findings, by metric."""
-    return {
-        choose_kl_panel(runs).key if key == KL_K3_PANEL.key else key: name for key, name in METRIC_DESCRIPTIONS.items()
-    }
+    descriptions = {key: METRIC_DESCRIPTIONS[key] for key in (choose_training_panel(runs).key, ENTROPY_PANEL.key)}
+    return descriptions | {choose_kl_panel(runs).key: METRIC_DESCRIPTIONS[KL_K3_PANEL.key]}
 
 
 def select_comparison_panels(runs: Runs) -> list[MetricPanel]:
@@ -240,8 +248,8 @@ def select_comparison_panels(runs: Runs) -> list[MetricPanel]:
 def list_imported_metric_panels(runs: Runs) -> list[MetricPanel]:
     """Panels for the metrics that `minrl compare` shows for imported runs. The headline comes first."""
     standard = {panel.key: panel for panel in _list_standard_panels(runs)}
-    main_keys = [get_endpoint(name).key for name in choose_headline_endpoints(runs)]
-    other_keys = [get_endpoint(name).key for name in choose_table_endpoints(runs)]
+    main_keys = [get_endpoint(name, choose_runs_measure(runs)).key for name in choose_headline_endpoints(runs)]
+    other_keys = [get_endpoint(name, choose_runs_measure(runs)).key for name in choose_table_endpoints(runs)]
     held_out_panel = make_held_out_panel(runs)
     main_keys = [held_out_panel.key if held_out_panel and key == HELD_OUT_PREFIX else key for key in main_keys]
     ordered = dict.fromkeys([*main_keys, *find_benchmark_metrics(runs).values(), *standard, *other_keys])
@@ -261,7 +269,8 @@ def make_metric_panel(runs: Runs, key: str) -> MetricPanel:
 
 def _list_standard_panels(runs: Runs) -> list[MetricPanel]:
     held_out_panel = make_held_out_panel(runs)
-    logged = [panel for panel in (ACCURACY_PANEL, ENTROPY_PANEL, choose_kl_panel(runs)) if panel.key in runs.logged]
+    panels = (choose_training_panel(runs), ENTROPY_PANEL, choose_kl_panel(runs))
+    logged = [panel for panel in panels if panel.key in runs.logged]
     if held_out_panel:
         return [held_out_panel, *logged]
     return logged

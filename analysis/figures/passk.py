@@ -17,9 +17,11 @@ from minrl.analysis.figures.findings import (
     format_values_or_range,
 )
 from minrl.analysis.figures.grid import PlotlyDict
+from minrl.analysis.figures.needs import NO_VERDICTS_REASON
 from minrl.analysis.figures.panels import LATE_MEAN_TEXT, get_series_styles
 from minrl.analysis.figures.style import GREY, SeriesStyle
 from minrl.analysis.figures.units import PERCENT
+from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.outcomes import (
     compute_late_means,
     covers_all_problems,
@@ -85,6 +87,8 @@ def _describe_pass_at_k_change(runs: Runs, data: pd.DataFrame) -> str:
 
 def pass_at_k_skip_reason(runs: Runs) -> str | None:
     """Why there is no curve: only one response per problem was sampled, or none was ever solved. Otherwise None."""
+    if not choose_runs_measure(runs).is_share:
+        return NO_VERDICTS_REASON
     if not any(_PASS_AT_K_KEY.fullmatch(key) for key in runs.logged):
         return "no run has logged val/*/pass_at_*"
     return None if _find_pass_at_k_keys(runs) else "no run has ever solved a held-out problem"

@@ -13,11 +13,11 @@ from minrl.analysis.figures.caption import build_caption
 from minrl.analysis.figures.findings import describe_late_means
 from minrl.analysis.figures.grid import PlotlyDict, SubplotGrid
 from minrl.analysis.figures.panels import (
-    ACCURACY_PANEL,
     ENTROPY_PANEL,
     METRIC_DESCRIPTIONS,
     MetricPanel,
     choose_kl_panel,
+    choose_training_panel,
     describe_measured_responses,
     get_series_styles,
 )
@@ -29,8 +29,9 @@ from minrl.analysis.figures.ranges import (
     tighten_axis_limits,
 )
 from minrl.analysis.figures.style import SeriesStyle
-from minrl.analysis.figures.units import PERCENT
+from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.curves import compute_mean_curves
+from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED, list_base_seeds
@@ -41,18 +42,19 @@ NUM_PATH_SEGMENTS = 6  # points of a path; the last one is the second half of th
 
 def draw_accuracy_vs_kl(runs: Runs) -> Drawing:
     """Accuracy against KL to the base model. Better variants are further up and to the left."""
-    return _draw_metric_vs_metric(
-        "frontier", "Accuracy against KL to the base", runs, choose_kl_panel(runs), ACCURACY_PANEL
-    )
+    return _draw_against_metric("frontier", "KL to the base", runs, choose_kl_panel(runs))
 
 
 def draw_accuracy_vs_entropy(runs: Runs) -> Drawing:
     """Accuracy against entropy: how much entropy a variant loses for what it learns."""
-    return _draw_metric_vs_metric("entropy_accuracy", "Accuracy against entropy", runs, ENTROPY_PANEL, ACCURACY_PANEL)
+    return _draw_against_metric("entropy_accuracy", "entropy", runs, ENTROPY_PANEL)
 
 
-def _draw_metric_vs_metric(name: str, title: str, runs: Runs, x: MetricPanel, y: MetricPanel) -> Drawing:
+def _draw_against_metric(name: str, x_name: str, runs: Runs, x: MetricPanel) -> Drawing:
     """Draws each variant's mean trajectory on the left, and the late means of its runs on the right."""
+    y = choose_training_panel(runs)
+    unit = choose_display_unit(runs, y.key, y.unit)
+    title = f"{choose_runs_measure(runs).word.capitalize()} against {x_name}"
     styles = get_series_styles(runs)
     notes = [
         "Left: means over runs and over parts of the steps that double in length, from the open circle on; right: "
@@ -66,12 +68,12 @@ def _draw_metric_vs_metric(name: str, title: str, runs: Runs, x: MetricPanel, y:
     titles = ["Path of training", "Late in training"]
     figure = make_subplot_grid(titles, 2, 400, legend_names, build_caption(runs, *notes, band=False), heading, **grid)
     tables = _compute_mean_trajectories(runs, x, y), _compute_late_means(runs, x, y)
-    paths, late_means = map(PERCENT.convert_table, tables)
+    paths, late_means = map(unit.convert_table, tables)
     for series, style in styles.items():
         _add_trajectory(figure, paths[paths["point"] == series], style, series)
         _add_late_mean_markers(figure, late_means[late_means["point"] == series], style, series)
     figure.update_xaxes(title_text=f"{x.title}, {x.unit}", showgrid=True)
-    figure.update_yaxes(title_text=f"{y.title}, {PERCENT.name}")
+    figure.update_yaxes(title_text=f"{y.title}, {unit.name}")
     late = late_means.loc[late_means["what"] == RUN, "x"]
     for column, table in enumerate((paths, late_means), start=1):
         _clip_x_axis_to_inliers(figure, table, find_inlier_limits(np.zeros(len(late)), late), styles, column)

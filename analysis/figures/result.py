@@ -47,12 +47,11 @@ from minrl.analysis.figures.style import (
     VERMILLION,
     find_requested_colour,
 )
-from minrl.analysis.measures.endpoints import AVERAGED_PREFIX, FINAL_PREFIX
 from minrl.analysis.measures.headlines import choose_table_endpoints
 from minrl.analysis.measures.outcomes import describe_final_evaluation, find_end_accuracy_key
 from minrl.analysis.runs import Runs
 from minrl.core.escapes import escape_plotly
-from minrl.core.guessed_verdicts import rename_accuracy
+from minrl.core.run_score import AVERAGED, FINAL
 
 SCREEN_SIZE = OutputSize(SCREEN_WIDTH, font=14)
 COLOURS = {"above": BLUE, "below": VERMILLION, "": GREY}
@@ -101,17 +100,18 @@ def draw_result_figure(runs: Runs, against: str | None = None) -> Drawing:
 
 
 def _name_held_out_panels(content: ResultFigureData, comparisons: Comparisons) -> tuple[ResultFigureData, str]:
-    """Calls the evaluation that `minrl compare` tests "held-out accuracy". Also returns a note on its source."""
+    """Calls the evaluation that `minrl compare` tests by the name of the result. Also returns a note on its source."""
     score_key = find_end_accuracy_key(comparisons.runs, "")
+    measure = comparisons.measure
     panels, note = [], ""
     for panel in content.panels:
         endpoint, title = comparisons.get_endpoint_definition(panel.endpoint), panel.title
-        if endpoint.key in (AVERAGED_PREFIX, FINAL_PREFIX) and endpoint.uses(score_key):
-            title, note = "held-out accuracy", f"Held-out accuracy: {describe_final_evaluation(score_key)}"
-        elif endpoint.key == FINAL_PREFIX:
-            title = "held-out accuracy of last weights"
-        panels.append(replace(panel, title=rename_accuracy(title, comparisons.runs.all_keys)))
-    return replace(content, panels=tuple(panels)), rename_accuracy(note, comparisons.runs.all_keys)
+        if endpoint.key in (AVERAGED + measure.metric, FINAL + measure.metric) and endpoint.uses(score_key):
+            title, note = measure.name, f"{measure.name.capitalize()}: {describe_final_evaluation(score_key)}"
+        elif endpoint.key == FINAL + measure.metric:
+            title = measure.last_weights_name
+        panels.append(replace(panel, title=title))
+    return replace(content, panels=tuple(panels)), note
 
 
 def lay_out_result_pages(content: ResultFigureData, medium: OutputSize) -> list[PlotlyDict]:

@@ -17,11 +17,13 @@ from minrl.analysis.figures.caption import build_caption
 from minrl.analysis.figures.grid import PlotlyDict
 from minrl.analysis.figures.panels import (
     ACCURACY_PANEL,
+    choose_training_panel,
     describe_score_source,
     make_held_out_panel,
 )
 from minrl.analysis.figures.style import SeriesStyle, assign_escaped_styles
-from minrl.analysis.figures.units import PERCENT
+from minrl.analysis.figures.units import choose_display_unit
+from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.outcomes import (
     compute_late_means,
     find_end_accuracy_key,
@@ -43,7 +45,10 @@ def draw_setting_sensitivity(runs: Runs) -> Drawing:
     table = _compute_accuracy_by_setting(runs)
     held_out_panel = make_held_out_panel(runs)
     key = find_end_accuracy_key(runs, held_out_panel.key) if held_out_panel else ""
-    metric_note = f"{'Held-out' if held_out_panel else 'Training'} accuracy: {describe_score_source(key)}"
+    measure, training_panel = choose_runs_measure(runs), choose_training_panel(runs)
+    unit = choose_display_unit(runs, training_panel.key, training_panel.unit)
+    subject = measure.name.capitalize() if held_out_panel else training_panel.title
+    metric_note = f"{subject}: {describe_score_source(key)}"
     has_intervals = bool(table["high"].notna().any())
     intervals = "Vertical lines are 95% t intervals of the mean, which include differences between base models"
     note = f"{metric_note}. {intervals if has_intervals else 'There are too few seeds for intervals'}"
@@ -51,7 +56,7 @@ def draw_setting_sensitivity(runs: Runs) -> Drawing:
     legend_names = [style.name for style in styles.values()]
     text = build_caption(runs, note, band=False)
     columns = min(2, len(axes))
-    title = "Held-out accuracy" if held_out_panel else "Training accuracy, late"
+    title = subject if held_out_panel else f"{subject}, late"
     figure = make_subplot_grid(
         [title] * len(axes), columns, 300, legend_names, text, heading, shared_x=False, row_gap=TITLED_ROW_GAP
     )
@@ -59,7 +64,7 @@ def draw_setting_sensitivity(runs: Runs) -> Drawing:
         names = list(map(format_setting_value, values))
         dodge_step = min(_DODGE_STEP * len(names), _MAX_DODGE_WIDTH / len(styles)) if has_intervals else 0
         for index, (variant, style) in enumerate(styles.items()):
-            subset = PERCENT.convert_table(
+            subset = unit.convert_table(
                 table[(table["axis"] == axis) & (table["variant"] == variant)], ("mean", "low", "high")
             )
             shift = (index - (len(styles) - 1) / 2) * dodge_step
@@ -71,7 +76,7 @@ def draw_setting_sensitivity(runs: Runs) -> Drawing:
                 column,
             )
         figure.update_xaxes(title_text=axis, tickvals=list(range(len(names))), ticktext=names, row=row, col=column)
-        figure.update_yaxes(title_text=PERCENT.name if column == 1 else None, row=row, col=column)
+        figure.update_yaxes(title_text=unit.name if column == 1 else None, row=row, col=column)
     add_legend(figure, styles)
     return Drawing("sensitivity", figure, table)
 
@@ -96,7 +101,7 @@ def _compute_accuracy_by_setting(runs: Runs) -> pd.DataFrame:
     """Columns axis, value, variant (text), mean, low, high (accuracy), n (seeds)."""
     held_out_panel = make_held_out_panel(runs)
     final = compute_late_means(
-        runs, find_end_accuracy_key(runs, held_out_panel.key) if held_out_panel else ACCURACY_PANEL.key
+        runs, find_end_accuracy_key(runs, held_out_panel.key) if held_out_panel else choose_training_panel(runs).key
     )
     table = runs.runs[["variant", "seed", *runs.axes]].assign(
         base=list_base_seed_per_run(runs), accuracy=np.asarray(final)

@@ -22,12 +22,12 @@ from minrl.analysis.figures.caption import build_caption
 from minrl.analysis.figures.findings import empty_while_running
 from minrl.analysis.figures.grid import SubplotGrid
 from minrl.analysis.figures.panels import (
-    ACCURACY_PANEL,
     ENTROPY_PANEL,
     MetricPanel,
     add_curves,
     choose_kl_panel,
     choose_smoothing_window,
+    choose_training_panel,
     describe_measured_responses,
     get_series_styles,
     list_unplotted_kl_keys,
@@ -42,6 +42,7 @@ from minrl.analysis.figures.ranges import (
 from minrl.analysis.figures.style import DASHES, SeriesStyle
 from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.curves import compute_mean_curves, compute_run_curves
+from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
@@ -53,7 +54,7 @@ _ROW_HEIGHT, _ROW_GAP = 104, 18  # pixels
 def draw_seed_curves(runs: Runs, x: XAxis) -> Drawing:
     """Draws one row per grid cell and one column per metric. With several base models, each has its own dash."""
     styles = get_series_styles(runs)
-    panels = (ACCURACY_PANEL, ENTROPY_PANEL, choose_kl_panel(runs))
+    panels = (choose_training_panel(runs), ENTROPY_PANEL, choose_kl_panel(runs))
     shared_bases = [] if has_base_model_per_seed(runs) else list_base_seeds(runs)
     dashes = {base: DASHES[index % len(DASHES)] for index, base in enumerate(shared_bases)}
     note = "Thin: single runs"
@@ -100,14 +101,15 @@ def _join_mean_curves(per_run: pd.DataFrame, mean: pd.DataFrame) -> pd.DataFrame
 @empty_while_running
 def _describe_run_variation(runs: Runs) -> str:
     """How much runs of one variant differ, compared with the differences between variants."""
-    late = compute_late_means(runs, ACCURACY_PANEL.key)
+    measure = choose_runs_measure(runs)
+    late = compute_late_means(runs, measure.training_key)
     by_cell = late.groupby(runs.runs["point"].to_numpy())
     spans = (by_cell.max() - by_cell.min())[by_cell.count() > 1]
     if spans.empty:
         return ""
-    text = f"In late training accuracy the runs of one variant are up to {100 * spans.max():.1f} points apart"
+    text = f"In late {measure.training_name} the runs of one variant are up to {measure.format_gap(spans.max())} apart"
     means = by_cell.mean().dropna()
-    return text + (f", the variants' means {100 * (means.max() - means.min()):.1f} points" if len(means) > 1 else "")
+    return text + (f", the variants' means {measure.format_gap(means.max() - means.min())}" if len(means) > 1 else "")
 
 
 def _compute_shared_y_range(per_run: pd.DataFrame, mean: pd.DataFrame, panel: MetricPanel) -> list[float] | None:

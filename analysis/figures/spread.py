@@ -27,6 +27,7 @@ from minrl.analysis.figures.panels import (
 from minrl.analysis.figures.ranges import split_by_grid_cell
 from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.curves import compute_run_curves
+from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.core.escapes import safe_figure_label
@@ -92,5 +93,8 @@ def _describe_final_sd(runs: Runs) -> str:
     spread = compute_sd_across_seeds(runs, [held_out_panel], XAxis.step).groupby("point", sort=False)["sd"].last()
     if spread.empty:
         return ""
-    points = format_values_or_range(runs, 100 * spread, "{:.1f}")
-    return f"Standard deviation at the end of the held-out curve: {points} points"
+    if choose_runs_measure(runs).is_share:
+        size = format_values_or_range(runs, 100 * spread, "{:.1f}") + " points"
+    else:
+        size = format_values_or_range(runs, spread, "")
+    return f"Standard deviation at the end of the held-out curve: {size}"

@@ -134,7 +134,7 @@ class EqualBudgetCurves:
         self, endpoint: Endpoint, runs: Sequence[str], window: BudgetWindow | None
     ) -> tuple[float, float] | None:
         """The amounts at which the window of these runs starts and ends; None if one of them has no value there."""
-        cache_key = endpoint.key, endpoint.is_share, *runs
+        cache_key = endpoint.key, endpoint.survives_stop, *runs
         if cache_key not in self._common_budgets:
             self._common_budgets[cache_key] = self._find_common_budget(endpoint, runs)
         amount = self._common_budgets[cache_key]
@@ -157,8 +157,9 @@ class EqualBudgetCurves:
         if endpoint.key not in self._curves:
             self._curves[endpoint.key] = self._read_curves(self._histories.resolve_key(endpoint.key))
         cost, values = self._curves[endpoint.key].get(run, (np.empty(0), np.empty(0)))
-        if len(cost) and endpoint.is_share and self._histories.after_stop == "zero" and run in self._ended_early:
-            return np.append(cost, np.nextafter(cost[-1], np.inf)), np.append(values, 0.0)
+        if len(cost) and endpoint.survives_stop and self._histories.after_stop == "zero" and run in self._ended_early:
+            worst = self._histories.find_worst_value(endpoint)
+            return np.append(cost, np.nextafter(cost[-1], np.inf)), np.append(values, worst)
         return cost, values
 
     def _read_curves(self, key: str) -> dict[str, CostCurve]:
@@ -179,7 +180,7 @@ class EqualBudgetCurves:
         if run.endswith(UNTRAINED_SUFFIX):
             return float("inf")
         if run in self._stopped:
-            return float("inf") if endpoint.is_share else float("nan")
+            return float("inf") if endpoint.survives_stop else float("nan")
         return float(cost[-1])
 
 

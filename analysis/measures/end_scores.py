@@ -11,7 +11,7 @@ import numpy as np
 from minrl.analysis.measures.endpoints import AVERAGED_PREFIX, FINAL_PREFIX, Endpoint
 from minrl.analysis.measures.histories import RunHistories
 from minrl.core import keys
-from minrl.core.run_score import LAST_WEIGHTS_NAME, SCORE_NAME
+from minrl.core.run_score import Measure
 
 END_SCORE = "end_score"  # of the last policy
 STEADY_SCORE = "steady_score"  # of the averaged weights if possible, otherwise as `END_SCORE`
@@ -26,15 +26,15 @@ def choose_main_endpoint(logged: Collection[str]) -> str:
     return STEADY_SCORE if any(key.startswith(AVERAGED_PREFIX) for key in logged) else END_SCORE
 
 
-def label_end_score(name: str, endpoint: Endpoint, logged: Collection[str]) -> Endpoint:
-    """Labels the endpoint `name` as the held-out accuracy of runs with these metrics, or as that of last weights.
+def label_end_score(name: str, endpoint: Endpoint, logged: Collection[str], measure: Measure) -> Endpoint:
+    """Labels the endpoint `name` as the result of runs with these metrics, or as that of last weights.
 
     Other endpoints stay as they are.
     """
     if name not in (*END_SCORE_ALIASES, *FINAL_EVAL_ENDPOINTS):
         return endpoint
     is_secondary = name in (END_SCORE, "final_score") and choose_main_endpoint(logged) == STEADY_SCORE
-    return replace(endpoint, shown_as=LAST_WEIGHTS_NAME if is_secondary else SCORE_NAME)
+    return replace(endpoint, shown_as=measure.last_weights_name if is_secondary else measure.name)
 
 
 class EndScoreResolver:

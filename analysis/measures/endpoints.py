@@ -3,9 +3,9 @@
 Early is the first quarter of the steps (without the untrained step 0), late the last quarter. Missing values are NaN,
 never 0.
 
-If a run ends before its last step, its accuracy keeps the last value. With ``after_stop="zero"``, the accuracy of
-diverged and stopped runs is 0 from there on. Entropy and KL are missing if they would need the steps that were not
-taken.
+If a run ends before its last step, its accuracy or score keeps the last value. With ``after_stop="zero"``, the accuracy
+of diverged and stopped runs is 0 from there on, and their score is the lowest one of all runs. Entropy and KL are
+missing if they would need the steps that were not taken.
 
 KL is estimated with k1, the mean of log pi - log ref. Both k1 and k3 are unbiased, but k3 weights a sampled token by
 exp(log ref - log pi), which has no upper bound. A single token that is much more likely under the base model than under
@@ -28,7 +28,8 @@ from minrl.analysis.statistics.descriptive import area_under_curve
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys, run_score
 from minrl.core.former import former_name_of
-from minrl.core.guessed_verdicts import GUESSED_KEYS, has_guessed_verdicts, rename_accuracy
+from minrl.core.guessed_verdicts import GUESSED_KEYS, has_guessed_verdicts
+from minrl.core.run_score import ACCURACY, MEAN_SCORE, Measure
 
 WINDOW_SHARE = keys.LATE_SHARE  # share of the steps that count as early or late
 MIN_WINDOW_COVERAGE = 0.8  # a run with less than this share of a window's steps gets a note
@@ -41,6 +42,8 @@ FINAL_PASS_PREFIX = keys.final_key(keys.VAL_ALL, "pass_at_")
 AVERAGED_PREFIX = run_score.AVERAGED_PREFIX
 AVERAGED_PASS_PREFIX = keys.averaged_key(keys.VAL_ALL, "pass_at_")
 SET_ACCURACY = re.compile(r"(?P<when>val|final|averaged)/(?P<set>[^/]+)/(?P<kind>average|pass)_at_(?P<k>\d+)")
+SET_SCORE = re.compile(rf"(?P<when>val|final|averaged)/(?P<set>[^/]+)/{keys.SCORE}")
+_GREEDY = re.compile(rf"(final|averaged)/[^/]+/(?P<metric>{keys.GREEDY_ACCURACY}|{keys.GREEDY_SCORE})")
 METRIC_PREFIX = "metric:"  # marks a logged metric that has the name of an endpoint, such as a column "score"
 WRONG_LENGTH = f"{keys.RESPONSE_LENGTH_WRONG}/mean"
 KEY_PATTERNS = (
@@ -62,6 +65,12 @@ KEY_PATTERNS = (
     keys.to_base_final_key(f"{FINAL_PREFIX}*"),
     keys.base_final_key(keys.VAL_ALL, keys.PROBLEMS),
     keys.RESPONSE_LENGTH_MEAN,
+    keys.REWARD_SCORE,
+    *(
+        evaluation + metric
+        for evaluation in (*run_score.RESULT_EVALUATIONS, run_score.BASE)
+        for metric in (keys.SCORE, keys.GREEDY_ACCURACY, keys.GREEDY_SCORE)
+    ),
 )
 
 
@@ -189,6 +198,7 @@ class Endpoint:
     better: 1 or -1 if a study file states that higher or lower values are better.
     when, what: the parts of `words`, if they name a time: `EARLY`, `LATE` or `AFTER`, and ``entropy``.
     shown_as: replaces `words` in `label`. Programs select rows by `words`, so these cannot change.
+    is_mean_score: it takes the place of an accuracy, in runs without a rule for "correct".
     """
 
     words: str  # description in JSON, CSV files and data frames
@@ -200,6 +210,7 @@ class Endpoint:
     when: str = field(default="", compare=False)
     what: str = field(default="", compare=False)
     shown_as: str = field(default="", compare=False)
+    is_mean_score: bool = False
 
     @property
     def label(self) -> str:
@@ -228,12 +239,17 @@ class Endpoint:
     @property
     def heading(self) -> str:
         """The description with its unit, which is left out for a share."""
-        return self.words if self.is_share else f"{self.words}, {self.unit}"
+        return self.words if self.is_share or not self.unit else f"{self.words}, {self.unit}"
 
     @property
     def is_share(self) -> bool:
-        """Whether it is an accuracy, which keeps its value after a stop."""
+        """Whether it is an accuracy."""
         return self.unit == SHARE
+
+    @property
+    def survives_stop(self) -> bool:
+        """Whether a run keeps its last value after a stop. Otherwise a variant would gain from losing its bad runs."""
+        return self.is_share or self.is_mean_score
 
     @property
     def part_endpoints(self) -> list[Endpoint]:
@@ -261,21 +277,33 @@ def _make_ratio_endpoint(what: str, key: str, when: str = LATE) -> Endpoint:
     return replace(_make_window_endpoint(when, what, LOG_RATIO, key), words=f"ratio of {when} {what}")
 
 
+def _define_result_endpoints(measure: Measure) -> dict[str, Endpoint]:
+    """The endpoints that read accuracies, or mean scores in their place."""
+    unit = SHARE if measure.is_share else ""
+    held_out, training = measure.name, measure.training_name
+    averaged, final, curve = (evaluation + measure.metric for evaluation in run_score.RESULT_EVALUATIONS)
+    endpoints = {
+        # In comparisons, these two stand for averaged_score (the first only), final_score or score (`end_scores`).
+        "steady_score": Endpoint(f"{held_out} at the end", unit, curve, late_mean),
+        "end_score": Endpoint(f"{held_out} at the end", unit, curve, late_mean),
+        "score": _make_window_endpoint(LATE, held_out, unit, curve),
+        "final_score": _make_window_endpoint(AFTER, held_out, unit, final),
+        "averaged_score": Endpoint(f"{held_out} of averaged weights", unit, averaged, late_mean),
+        "score_early": _make_window_endpoint(EARLY, held_out, unit, curve),
+        "score_auc": Endpoint(f"{held_out} AUC", unit, curve, normalized_auc),
+        "accuracy_late": _make_window_endpoint(LATE, training, unit, measure.training_key),
+        "accuracy_early": _make_window_endpoint(EARLY, training, unit, measure.training_key),
+        "accuracy_auc": Endpoint(f"{training} AUC", unit, measure.training_key, normalized_auc),
+    }
+    return {name: replace(endpoint, is_mean_score=measure is MEAN_SCORE) for name, endpoint in endpoints.items()}
+
+
+_MEAN_SCORE_ENDPOINTS = _define_result_endpoints(MEAN_SCORE)
 ENDPOINTS: Mapping[str, Endpoint] = {
-    # In comparisons, these two stand for averaged_score (the first only), final_score or score (`measures.ends`).
-    "steady_score": Endpoint("held-out accuracy at the end", SHARE, HELD_OUT_PREFIX, late_mean),
-    "end_score": Endpoint("held-out accuracy at the end", SHARE, HELD_OUT_PREFIX, late_mean),
-    "score": _make_window_endpoint(LATE, "held-out accuracy", SHARE, HELD_OUT_PREFIX),
-    "final_score": _make_window_endpoint(AFTER, "held-out accuracy", SHARE, FINAL_PREFIX),
-    "averaged_score": Endpoint("held-out accuracy of averaged weights", SHARE, AVERAGED_PREFIX, late_mean),
-    "score_early": _make_window_endpoint(EARLY, "held-out accuracy", SHARE, HELD_OUT_PREFIX),
-    "score_auc": Endpoint("held-out accuracy AUC", SHARE, HELD_OUT_PREFIX, normalized_auc),
+    **_define_result_endpoints(ACCURACY),
     "pass_at_k": _make_window_endpoint(LATE, "held-out pass@k", SHARE, PASS_PREFIX),
     "final_pass_at_k": _make_window_endpoint(AFTER, "held-out pass@k", SHARE, FINAL_PASS_PREFIX),
     "pass_at_k_early": _make_window_endpoint(EARLY, "held-out pass@k", SHARE, PASS_PREFIX),
-    "accuracy_late": _make_window_endpoint(LATE, "training accuracy", SHARE, keys.REWARD_ACCURACY),
-    "accuracy_early": _make_window_endpoint(EARLY, "training accuracy", SHARE, keys.REWARD_ACCURACY),
-    "accuracy_auc": Endpoint("training accuracy AUC", SHARE, keys.REWARD_ACCURACY, normalized_auc),
     "accuracy_ceiling": Endpoint("ceiling of training accuracy", SHARE, keys.REWARD_ACCURACY, fit_sigmoid_ceiling),
     "accuracy_middle": Endpoint(
         "steps to half of the rise in accuracy", STEPS, keys.REWARD_ACCURACY, fit_sigmoid_midpoint
@@ -297,24 +325,55 @@ ENDPOINTS: Mapping[str, Endpoint] = {
 }
 
 
-def get_endpoint(name: str) -> Endpoint:
-    """The endpoint with this name. Other names are metrics: the endpoint is their late mean, with the metric's unit."""
+def choose_runs_measure(runs: Runs) -> Measure:
+    """What the results of these runs measure (`minrl.core.run_score.choose_measure`)."""
+    if not has_guessed_verdicts(runs.all_keys):
+        return ACCURACY
+    return runs.cached(choose_runs_measure, lambda: run_score.choose_measure(runs.all_keys, *_list_keys_by_run(runs)))
+
+
+def _list_keys_by_run(runs: Runs) -> list[set[str]]:
+    logged = runs.metrics[["run_id", "key"]].drop_duplicates()
+    return [set(run_keys) for _, run_keys in logged.groupby("run_id", observed=True)["key"]]
+
+
+def get_endpoint(name: str, measure: Measure = ACCURACY) -> Endpoint:
+    """The endpoint with this name. Other names are metrics: the endpoint is their late mean, with the metric's unit.
+
+    measure: that of the runs (`choose_runs_measure`).
+    """
+    if measure is MEAN_SCORE and name in _MEAN_SCORE_ENDPOINTS:
+        return _MEAN_SCORE_ENDPOINTS[name]
     if name in ENDPOINTS:
         return ENDPOINTS[name]
     name = name.removeprefix(METRIC_PREFIX)
     non_ratios = (endpoint for endpoint in ENDPOINTS.values() if endpoint.unit != LOG_RATIO)
     units = (endpoint.unit for endpoint in non_ratios if endpoint.uses(name))
-    return _make_window_endpoint(LATE, name, next(units, SHARE if SET_ACCURACY.fullmatch(name) else ""), name)
+    greedy = _GREEDY.fullmatch(name)
+    is_share = SET_ACCURACY.fullmatch(name) or (greedy and greedy["metric"] == keys.GREEDY_ACCURACY)
+    endpoint = _make_window_endpoint(LATE, name, next(units, SHARE if is_share else ""), name)
+    is_score = bool(SET_SCORE.fullmatch(name)) or name == keys.REWARD_SCORE
+    return replace(endpoint, is_mean_score=measure is MEAN_SCORE and is_score, shown_as=_label_side_metric(name))
 
 
-def rename_accuracy_endpoint(endpoint: Endpoint, runs: Runs) -> Endpoint:
-    """The endpoint without the word "accuracy", if the runs have guessed verdicts."""
-    if not has_guessed_verdicts(runs.all_keys):
+def _label_side_metric(key: str) -> str:
+    """The label of pass@k or greedy decoding in a final evaluation of all problems; "" for other metrics."""
+    evaluation, _, metric = key.rpartition("/")
+    weights = {run_score.AVERAGED: "averaged weights", run_score.FINAL: "last weights"}.get(f"{evaluation}/")
+    if weights and metric.startswith(run_score.PASS_AT):
+        return f"held-out pass@{metric.removeprefix(run_score.PASS_AT)} of {weights}"
+    if weights and _GREEDY.fullmatch(key):
+        return f"{metric.replace('_', ' ')} of {weights}"
+    return ""
+
+
+def name_k_of_pass(endpoint: Endpoint, key: str) -> Endpoint:
+    """Labels an endpoint of pass@k with its k and its evaluation. key: the metric that it reads."""
+    k = key.removeprefix(endpoint.key)
+    if endpoint.key not in (PASS_PREFIX, FINAL_PASS_PREFIX) or not k.isdecimal():
         return endpoint
-    words, what, shown_as = (
-        rename_accuracy(text, runs.all_keys) for text in (endpoint.words, endpoint.what, endpoint.shown_as)
-    )
-    return replace(endpoint, words=words, what=what, shown_as=shown_as)
+    label = _label_side_metric(key) or f"{endpoint.when} pass@{k} of the {run_score.CURVE_NAME}"
+    return replace(endpoint, shown_as=label, what=f"held-out pass@{k}")
 
 
 def with_declared_unit(endpoint: Endpoint, runs: Runs) -> Endpoint:

@@ -213,7 +213,7 @@ class RunHistories:
 
     def values(self, endpoint: Endpoint) -> Array:
         """The endpoint of each run [runs]; NaN if missing. An endpoint with parts is their mean."""
-        cache_key = "values", self.after_stop, endpoint.key, endpoint.measure, endpoint.is_share, endpoint.parts
+        cache_key = "values", self.after_stop, endpoint.key, endpoint.measure, endpoint.survives_stop, endpoint.parts
         return np.array(self.cached(cache_key, lambda: self._compute_values(endpoint)))
 
     def _compute_values(self, endpoint: Endpoint) -> Array:
@@ -238,7 +238,7 @@ class RunHistories:
 
     def curves(self, endpoint: Endpoint) -> list[tuple[npt.NDArray[np.intp], Curves]]:
         """For each horizon, the rows of its runs and their curves. A stopped run keeps its last accuracy."""
-        cache_key = Curves, self.after_stop, endpoint.key, endpoint.is_share
+        cache_key = Curves, self.after_stop, endpoint.key, endpoint.survives_stop
         return list(self.cached(cache_key, lambda: self._build_curves(endpoint)))
 
     def _build_curves(self, endpoint: Endpoint) -> list[tuple[npt.NDArray[np.intp], Curves]]:
@@ -246,18 +246,24 @@ class RunHistories:
         groups = {int(horizon): np.flatnonzero(horizons == horizon) for horizon in np.unique(horizons)}
         return [(rows, self._extend_stopped_runs(endpoint, rows, horizon)) for horizon, rows in groups.items()]
 
+    def find_worst_value(self, endpoint: Endpoint) -> float:
+        """0 for an accuracy. A score has no lower bound, so it is the lowest value that any run has logged."""
+        if endpoint.is_share:
+            return 0.0
+        return float(np.fmin.reduce(self._read_all_runs(endpoint.key).values, axis=None, initial=np.nan))
+
     def _extend_stopped_runs(self, endpoint: Endpoint, rows: npt.NDArray[np.intp], horizon: int) -> Curves:
         logged = self.logged(endpoint.key).select_runs(rows)
         steps, values = logged.steps, logged.values
         last = self._last[rows]
         stopped = self._stopped[rows]
-        if endpoint.is_share and stopped.any():
+        if endpoint.survives_stop and stopped.any():
             if horizon not in steps:  # all runs have stopped, so the last step has no column yet
                 steps = np.append(steps, horizon)
                 values = np.pad(values, ((0, 0), (0, 1)), constant_values=np.nan)
             carried = pd.DataFrame(values).ffill(axis=1).to_numpy()
             if self.after_stop == "zero":  # `done` runs that ended early had reached their target, and keep their value
-                carried = np.where(self._ended_early[rows, None], 0.0, carried)
+                carried = np.where(self._ended_early[rows, None], self.find_worst_value(endpoint), carried)
             values = np.where((steps > last[:, None]) & stopped[:, None] & np.isnan(values), carried, values)
             last = np.where(stopped, np.maximum(last, horizon), last)
         return Curves(steps.astype(float), values, last, horizon)

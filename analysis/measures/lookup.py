@@ -2,27 +2,42 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, MEAN_NAME, find_benchmark_metrics
-from minrl.analysis.measures.endpoints import ENDPOINTS, METRIC_PREFIX
+from minrl.analysis.measures.end_scores import STEADY_SCORE, EndScoreResolver
+from minrl.analysis.measures.endpoints import (
+    AVERAGED_PASS_PREFIX,
+    ENDPOINTS,
+    FINAL_PASS_PREFIX,
+    METRIC_PREFIX,
+    choose_runs_measure,
+)
 from minrl.analysis.measures.headlines import find_metrics_for_word
+from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.measures.metric_aliases import METRIC_ALIASES, is_logged, resolve_endpoint_alias
 from minrl.analysis.runs import Runs, has_custom_trainer, is_imported
-from minrl.core import former
+from minrl.core import former, keys, run_score
 from minrl.core.errors import ConfigError
 from minrl.core.values import join_truncated
 
 _MAX_LISTED = 12  # metrics in a message
+GREEDY = "greedy"
+_PASS_AT_K = re.compile(r"pass@(?P<k>k|\d+)")
+_EVALUATIONS = {"averaged_score": run_score.AVERAGED, "final_score": run_score.FINAL, "score": run_score.CURVE}
 
 
 def resolve_metric_name(name: str, runs: Runs, names: Mapping[str, str]) -> str:
     """The endpoint or metric for `name`, or `name` itself if there is none. names: from `map_imported_metric_names`.
 
     Besides endpoints and metrics, it finds benchmarks, their mean, and the common `METRIC_ALIASES`, in any letter case.
+    ``greedy``, ``pass@4`` and ``pass@k`` (the largest k) read the same weights and problems as the main result.
     Raises `ConfigError` if such a word fits no metric, or several.
     """
     word = name.lower()
+    if name not in {*runs.logged, *names} and (key := _find_in_result_evaluation(word, runs)):
+        return key
     exact = former.current_metric_name(resolve_endpoint_alias(name, runs.logged, names))
     is_common_word = (
         word in METRIC_ALIASES
@@ -52,4 +67,53 @@ def resolve_metric_name(name: str, runs: Runs, names: Mapping[str, str]) -> str:
     )
     raise ConfigError(
         f"{name!r} fits {'several metrics' if matches else 'no metric'} of these runs: name one of {listing}"
+    )
+
+
+def _find_in_result_evaluation(word: str, runs: Runs) -> str | None:
+    """The metric for `word` in the evaluation that gives the main result; None if `word` is not about that."""
+    if is_imported(runs):  # their files may have such names
+        return None
+    if word == GREEDY:
+        return _find_greedy_key(runs)
+    if match := _PASS_AT_K.fullmatch(word):
+        return _find_pass_key(runs, match["k"])
+    if word == "accuracy" and not choose_runs_measure(runs).is_share:  # the main endpoint would be the mean score
+        return run_score.ACCURACY.find_key(runs.logged, [_choose_result_evaluation(runs)])
+    if (
+        word == "final_pass_at_k"
+        and run_score.find_largest_k_key(runs.logged, FINAL_PASS_PREFIX) == f"{FINAL_PASS_PREFIX}1"
+    ):
+        return run_score.find_largest_k_key(runs.logged, AVERAGED_PASS_PREFIX)  # only they got several responses
+    return None
+
+
+def _choose_result_evaluation(runs: Runs) -> str:
+    ended = runs.runs.loc[runs.runs["state"].isin(keys.ENDED), "run_id"]
+    return _EVALUATIONS[EndScoreResolver(RunHistories(runs)).resolve(STEADY_SCORE, list(ended))]
+
+
+def _find_greedy_key(runs: Runs) -> str:
+    key = _choose_result_evaluation(runs) + choose_runs_measure(runs).greedy_metric
+    if key not in runs.logged:
+        raise ConfigError(
+            "the result of these runs has no greedy evaluation: add it with `minrl reevaluate`"
+        )
+    return key
+
+
+def _find_pass_key(runs: Runs, k: str) -> str:
+    evaluation = _choose_result_evaluation(runs)
+    prefix = evaluation + run_score.PASS_AT
+    sizes = sorted(int(key.removeprefix(prefix)) for key in runs.logged if key.startswith(prefix))
+    if k == "k" and sizes:
+        return f"{prefix}{sizes[-1]}"
+    if prefix + k in runs.logged:
+        return prefix + k
+    if k == "1" and (accuracy := run_score.ACCURACY.find_key(runs.logged, [evaluation])):
+        return accuracy
+    available = ", ".join(f"pass@{size}" for size in sizes) or "no pass@k"
+    raise ConfigError(
+        f"'pass@{k}' not found: the evaluation that gives the result has {available}. "
+        "For a larger k, run `minrl reevaluate` with --k"
     )

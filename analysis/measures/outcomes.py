@@ -9,7 +9,7 @@ from typing import Any
 import pandas as pd
 
 from minrl.analysis.measures.end_scores import STEADY_SCORE, EndScoreResolver
-from minrl.analysis.measures.endpoints import AFTER, LATE, METRIC_PREFIX, get_endpoint
+from minrl.analysis.measures.endpoints import AFTER, LATE, METRIC_PREFIX, choose_runs_measure, get_endpoint
 from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED
@@ -29,7 +29,7 @@ def compute_late_means(runs: Runs, key: str, histories: RunHistories | None = No
 
     histories: those of `runs`, which saves reading them again.
     """
-    values = (histories or RunHistories(runs)).measure(get_endpoint(METRIC_PREFIX + key))
+    values = (histories or RunHistories(runs)).measure(get_endpoint(METRIC_PREFIX + key, choose_runs_measure(runs)))
     return values.where(runs.runs["state"].isin(keys.ENDED).to_numpy(dtype=bool))
 
 
@@ -58,7 +58,17 @@ def _find_final_eval_keys(runs: Runs, end: str = STEADY_SCORE) -> dict[str, tupl
         return {}
     ended = runs.runs.loc[runs.runs["state"].isin(keys.ENDED), "run_id"]
     section = _SECTIONS.get(EndScoreResolver(RunHistories(runs)).resolve(end, list(ended)))
-    return {match["set"]: (match[0], int(match["k"])) for match in matches if match["section"] == section}
+    by_set = {match["set"]: (match[0], int(match["k"])) for match in matches if match["section"] == section}
+    return _to_result_keys(runs, by_set)
+
+
+def _to_result_keys(runs: Runs, by_set: dict[str, tuple[str, int]]) -> dict[str, tuple[str, int]]:
+    """Replaces each accuracy by the score of the same evaluation, if that is the result. Levels have no score."""
+    measure = choose_runs_measure(runs)
+    if measure.is_share:
+        return by_set
+    scores = {name: (f"{key.rpartition('/')[0]}/{measure.metric}", k) for name, (key, k) in by_set.items()}
+    return {name: (key, k) for name, (key, k) in scores.items() if key in runs.logged}
 
 
 def is_averaged_weights_key(key: str) -> bool:
@@ -104,6 +114,8 @@ def read_step_0_values(runs: Runs, key: str) -> pd.Series[Any]:
 def find_held_out_keys(runs: Runs) -> dict[str, tuple[str, int]]:
     """For each held-out set, the metric of its average@k with the largest logged k, and this k.
 
+    Without a rule for "correct", it is the metric of the set's mean score.
+
     "all" comes first, levels of difficulty last. A set that contains all problems is left out, because it would repeat
     "all".
     """
@@ -115,7 +127,10 @@ def find_held_out_keys(runs: Runs) -> dict[str, tuple[str, int]]:
         name: key_and_k for name, key_and_k in by_set.items() if not covers_all_problems(runs, name, set(by_set))
     }
     return dict(
-        sorted(distinct.items(), key=lambda item: (item[0] != keys.VAL_ALL, _is_difficulty_level(item[0]), item[0]))
+        sorted(
+            _to_result_keys(runs, distinct).items(),
+            key=lambda item: (item[0] != keys.VAL_ALL, _is_difficulty_level(item[0]), item[0]),
+        )
     )
 
 

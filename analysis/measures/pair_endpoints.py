@@ -8,11 +8,19 @@ from dataclasses import dataclass
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.measures.endpoints import ENDPOINTS, HELD_OUT_PREFIX, SHARE, STEPS, Endpoint, smooth_curves
+from minrl.analysis.measures.endpoints import (
+    ENDPOINTS,
+    STEPS,
+    Endpoint,
+    choose_runs_measure,
+    get_endpoint,
+    smooth_curves,
+)
 from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
+from minrl.core.run_score import ACCURACY, Measure
 
 
 @dataclass(frozen=True)
@@ -37,7 +45,8 @@ def accuracy_at_common_kl(histories: RunHistories, first: list[str], second: lis
     It shows how much accuracy each run gains for the same KL. Both curves are smoothed. The accuracy is taken where the
     KL first reaches this level, interpolated linearly.
     """
-    kl, accuracy = (_smooth_rows(histories.curve(key)) for key in (keys.ROLLOUT_KL_K1, keys.REWARD_ACCURACY))
+    training_key = choose_runs_measure(histories.runs).training_key
+    kl, accuracy = (_smooth_rows(histories.curve(key)) for key in (keys.ROLLOUT_KL_K1, training_key))
     return _gaps_at_common_cost(kl, accuracy, first, second)
 
 
@@ -46,7 +55,8 @@ def score_at_common_tokens(histories: RunHistories, first: list[str], second: li
 
     First minus second, interpolated linearly between evaluations. The evaluation of the untrained model is not used.
     """
-    tokens, score = (histories.curve(key, whole=True) for key in (keys.PERF_GENERATED_TOKENS, HELD_OUT_PREFIX))
+    held_out = get_endpoint("score", choose_runs_measure(histories.runs))
+    tokens, score = (histories.curve(key, whole=True) for key in (keys.PERF_GENERATED_TOKENS, held_out.key))
     return _gaps_at_common_cost(tokens, score, first, second)
 
 
@@ -85,7 +95,7 @@ def find_crossover_steps(histories: RunHistories, first: list[str], second: list
 
     NaN if this never happens, or if the first run was never ahead.
     """
-    curve = _smooth_rows(histories.curve(keys.REWARD_ACCURACY))
+    curve = _smooth_rows(histories.curve(choose_runs_measure(histories.runs).training_key))
     # As arrays, because mypy needs minutes for the difference of two rows of a data frame.
     leads: Array = curve.loc[first].to_numpy(dtype=float) - curve.loc[second].to_numpy(dtype=float)
     steps = [_find_overtaking_step(pd.Series(lead, index=curve.columns)) for lead in leads]
@@ -104,14 +114,22 @@ def _smooth_rows(curve: pd.DataFrame) -> pd.DataFrame:
     return pd.DataFrame(smooth_curves(curve.to_numpy(dtype=float)), index=curve.index, columns=curve.columns)
 
 
-PAIR_ENDPOINTS: Mapping[str, PairEndpoint] = {
-    "accuracy_at_common_kl": PairEndpoint("training accuracy at the largest common KL", SHARE, accuracy_at_common_kl),
-    "score_at_common_tokens": PairEndpoint(
-        "held-out accuracy at equal generated tokens",
-        SHARE,
-        score_at_common_tokens,
-        ENDPOINTS["score"],
-        XAxis.generated_tokens,
-    ),
-    "crossover_step": PairEndpoint("step from which the second leads", STEPS, find_crossover_steps),
-}
+def define_pair_endpoints(measure: Measure) -> Mapping[str, PairEndpoint]:
+    """The endpoints of pairs, for runs whose results have this measure."""
+    training, held_out = get_endpoint("accuracy_late", measure), get_endpoint("score", measure)
+    return {
+        "accuracy_at_common_kl": PairEndpoint(
+            f"{training.what} at the largest common KL", training.unit, accuracy_at_common_kl, training
+        ),
+        "score_at_common_tokens": PairEndpoint(
+            f"{held_out.what} at equal generated tokens",
+            held_out.unit,
+            score_at_common_tokens,
+            held_out,
+            XAxis.generated_tokens,
+        ),
+        "crossover_step": PairEndpoint("step from which the second leads", STEPS, find_crossover_steps, training),
+    }
+
+
+PAIR_ENDPOINTS = define_pair_endpoints(ACCURACY)

@@ -1,4 +1,4 @@
-"""Measures the held-out accuracy of each run (`minrl.core.run_score`), and finds the weights that earned it."""
+"""Measures the result of each run (`minrl.core.run_score`), and finds the weights that earned it."""
 
 from __future__ import annotations
 
@@ -6,13 +6,14 @@ from typing import Any, NamedTuple
 
 import pandas as pd
 
+from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.runs import Runs
-from minrl.core.run_score import CURVE_PREFIX, find_score_key, find_scored_weights
+from minrl.core.run_score import CURVE, Measure, find_scored_weights
 
 
 class RunScore(NamedTuple):
-    """A run's held-out accuracy as a share, and the metric that it comes from."""
+    """A run's held-out accuracy as a share, or its mean score, and the metric that it comes from."""
 
     value: float
     key: str
@@ -20,18 +21,18 @@ class RunScore(NamedTuple):
 
 def measure_run_scores(runs: Runs) -> dict[str, RunScore]:
     """The score of each finished run that has one, by run_id."""
-    return _measure_preferred_keys(runs, set(runs.logged))
+    return _measure_preferred_keys(runs, choose_runs_measure(runs), set(runs.logged))
 
 
-def measure_late_accuracies(runs: Runs) -> dict[str, float]:
+def measure_late_results(runs: Runs, measure: Measure) -> dict[str, float]:
     """The late mean of each finished run's held-out curve, by run_id."""
-    curve_keys = {key for key in runs.logged if key.startswith(CURVE_PREFIX)}
-    return {run_id: score.value for run_id, score in _measure_preferred_keys(runs, curve_keys).items()}
+    curve_keys = {key for key in runs.logged if key.startswith(CURVE)}
+    return {run_id: score.value for run_id, score in _measure_preferred_keys(runs, measure, curve_keys).items()}
 
 
-def _measure_preferred_keys(runs: Runs, candidates: set[str]) -> dict[str, RunScore]:
+def _measure_preferred_keys(runs: Runs, measure: Measure, candidates: set[str]) -> dict[str, RunScore]:
     scores: dict[str, RunScore] = {}
-    while (key := find_score_key(candidates)) is not None:
+    while (key := measure.find_key(candidates)) is not None:
         for run_id, value in compute_late_means(runs, key).dropna().items():
             scores.setdefault(str(run_id), RunScore(float(value), key))
         candidates = candidates - {key}

@@ -90,7 +90,7 @@ def find_endpoint_statuses(histories: RunHistories, endpoint: Endpoint) -> dict[
 
 def find_run_endings(histories: RunHistories, endpoint: Endpoint, everywhere: bool = False) -> dict[str, RunEnding]:
     """The `RunEnding` of each run, by run_id. everywhere: checks all steps, not only the endpoint's window."""
-    cache_key = RunEnding, endpoint.key, endpoint.measure, endpoint.is_share, everywhere
+    cache_key = RunEnding, endpoint.key, endpoint.measure, endpoint.survives_stop, everywhere
     return dict(histories.cached(cache_key, lambda: _compute_run_endings(histories, endpoint, everywhere)))
 
 
@@ -106,7 +106,7 @@ def _compute_run_endings(histories: RunHistories, endpoint: Endpoint, everywhere
     complete = status == CompletionStatus.complete
     is_minrl = ~(histories.is_custom.to_numpy() | is_imported)
     # minrl's trainer reports its own failures, and leaves out metrics that a step cannot measure.
-    is_cut = (is_missing & (steps > last[:, None])).any(axis=1) & (endpoint.is_share | ~is_minrl)
+    is_cut = (is_missing & (steps > last[:, None])).any(axis=1) & (endpoint.survives_stop | ~is_minrl)
     if is_imported.any() and len(set(histories.length)) > 1:
         # The horizon is the end of one run. Others may evaluate at other steps, or count from another one.
         is_cut &= histories.logged(endpoint.key, whole=True).ends < MIN_COMPLETE_SHARE * horizon

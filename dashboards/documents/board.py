@@ -10,18 +10,20 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
+from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.outcomes import find_held_out_keys
 from minrl.analysis.measures.run_scores import measure_run_scores
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.completeness import get_trial_states
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DamagedError
-from minrl.core.guessed_verdicts import rename_accuracy
+from minrl.core.run_score import Measure
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, list_sweep_names, read_ledger
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.progress.history import format_utc_time
 from minrl.sweeps.progress.logged_warnings import find_run_warnings
+from minrl.sweeps.progress.variant_scores import choose_sweep_measure
 
 TrialCell = dict[str, Any]
 INTERRUPTED_REASON = "its process has ended: run the sweep again to resume from the last checkpoint"
@@ -31,7 +33,7 @@ def board(session: DashboardSession) -> dict[str, Any]:
     """Returns the state of all trials. Each entry of `sweeps` has name, measure, submitted (text), seeds and rows.
 
     Each row has a point, and a cell for each seed, which is None if this trial is not planned. A cell has standing,
-    step, steps, accuracy (`TrialRow.accuracy`), is_score (whether that is the held-out accuracy of a finished trial),
+    step, steps, accuracy (`TrialRow.read_newest_result`), is_score (whether that is the result of a finished trial),
     seconds_left, doing, reason and alarms. problem: why there are no metrics yet.
     """
     problem, sources = None, dict[str, Runs]()
@@ -56,18 +58,22 @@ def board(session: DashboardSession) -> dict[str, Any]:
 def _build_board_from_ledger(session: DashboardSession, name: str, runs: Runs | None) -> dict[str, Any]:
     rows = read_ledger(session.runs_dir / name)
     alarms_by_trial = find_trial_alarms(runs) if runs is not None else {}
+    measure = choose_sweep_measure(rows)
     cells = [
-        (row.label, row.seed, _build_trial_cell(row, session, alarms_by_trial.get(row.trial_id, []))) for row in rows
+        (row.label, row.seed, _build_trial_cell(row, measure, session, alarms_by_trial.get(row.trial_id, [])))
+        for row in rows
     ]
     return {
         "name": name,
-        "measure": rename_accuracy("accuracy", {key for row in rows for key in row.metrics}),
+        "measure": measure.word,
         "submitted": format_utc_time(_read_submission_time(session, name)),
         **_arrange_cells_by_seed(cells),
     }
 
 
-def _build_trial_cell(row: TrialRow, session: DashboardSession, trial_alarms: Sequence[str]) -> TrialCell:
+def _build_trial_cell(
+    row: TrialRow, measure: Measure, session: DashboardSession, trial_alarms: Sequence[str]
+) -> TrialCell:
     running = row.state is TrialState.running
     reason = row.reason or (INTERRUPTED_REASON if row.state is TrialState.interrupted else None)
     # For example the path of a corrupted file: exported pages are shared, and must not contain local paths.
@@ -77,8 +83,8 @@ def _build_trial_cell(row: TrialRow, session: DashboardSession, trial_alarms: Se
         "standing": str(row.state),
         "step": row.step,
         "steps": row.steps,
-        "accuracy": row.accuracy,
-        "is_score": row.score is not None,
+        "accuracy": row.read_newest_result(measure),
+        "is_score": row.read_result(measure) is not None,
         "seconds_left": row.seconds_left if running else None,
         "doing": row.phase,
         "reason": reason,
@@ -91,8 +97,9 @@ def _build_board_from_runs(runs: Runs) -> dict[str, Any]:
     if runs.runs["trial_id"].isna().any():  # imported runs have none
         runs = replace(runs, runs=runs.runs.assign(trial_id=runs.runs["trial_id"].fillna(runs.runs["run_id"])))
     alarms_by_trial = find_trial_alarms(runs)
+    measure = choose_runs_measure(runs)
     held_out = find_held_out_keys(runs).get(keys.VAL_ALL)
-    accuracy_rows = runs.metrics[runs.metrics["key"] == (held_out[0] if held_out else keys.REWARD_ACCURACY)]
+    accuracy_rows = runs.metrics[runs.metrics["key"] == (held_out[0] if held_out else measure.training_key)]
     last = accuracy_rows.groupby("run_id", observed=True)["value"].last()
     accuracy = dict(zip(runs.runs["trial_id"], last.reindex(runs.runs["run_id"]), strict=True))
     trial_ids = dict(zip(runs.runs["run_id"], runs.runs["trial_id"], strict=True))
@@ -116,7 +123,7 @@ def _build_board_from_runs(runs: Runs) -> dict[str, Any]:
     started = runs.runs["started"].min()
     return {
         "name": runs.sweep,
-        "measure": rename_accuracy("accuracy", runs.all_keys),
+        "measure": measure.word,
         "submitted": format_utc_time(started.timestamp() if pd.notna(started) else 0),
         **_arrange_cells_by_seed(cells),
     }

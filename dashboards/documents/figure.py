@@ -9,10 +9,10 @@ from plotly.io import to_json
 
 from minrl.analysis.figures import FIGURES, SUMMARIES, is_figure_applicable
 from minrl.analysis.figures.needs import CurveFigure, SummaryFigure
+from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.core.errors import ConfigError, did_you_mean
-from minrl.core.guessed_verdicts import rename_accuracy
 from minrl.dashboards.documents.session import DashboardSession
 
 # Only figures that show something else than curves, which have their own views.
@@ -21,8 +21,8 @@ FIGURE_TITLES = {
     "effects": "What one part does",
     "sensitivity": "Sensitivity to a setting",
     "difficulty": "Differences by difficulty",
-    "frontier": "Accuracy for divergence",
-    "entropy_accuracy": "Accuracy for entropy",
+    "frontier": "{measure} for divergence",
+    "entropy_accuracy": "{measure} for entropy",
     "pass_at_k": "Solved in k tries",
     "group_composition": "What groups are made of",
 }
@@ -45,7 +45,7 @@ def figure(session: DashboardSession, name: str | None = None) -> dict[str, Any]
             "figures": [
                 {
                     "name": figure_id,
-                    "title": rename_accuracy(FIGURE_TITLES[figure_id], runs.all_keys),
+                    "title": FIGURE_TITLES[figure_id].format(measure=choose_runs_measure(runs).word.capitalize()),
                     "missing": figures[figure_id].skip_reason(runs),
                 }
                 for figure_id in list_applicable_figures(runs)

@@ -9,7 +9,7 @@ from typing import Any
 from minrl.core.guessed_verdicts import GUESSED_NOTE, has_guessed_verdicts
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.sweeps.progress.history import SubmittedSweep, list_submitted_sweeps
-from minrl.sweeps.progress.variant_scores import measure_variant_scores
+from minrl.sweeps.progress.variant_scores import choose_sweep_measure, measure_variant_scores
 
 
 def history(session: DashboardSession) -> dict[str, Any]:
@@ -27,11 +27,12 @@ def history(session: DashboardSession) -> dict[str, Any]:
 
 
 def _summarize_sweep(sweep: SubmittedSweep, is_shown: bool) -> dict[str, Any]:
+    measure = choose_sweep_measure(sweep.rows)
     accuracies: dict[str, list[float]] = {}
     for row in sweep.rows:
-        if (accuracy := row.accuracy) is not None:
+        if (accuracy := row.read_newest_result(measure)) is not None:
             accuracies.setdefault(row.label, []).append(accuracy)
-    is_guessed = any(has_guessed_verdicts(row.metrics) for row in sweep.rows)
+    is_guessed = measure.is_share and any(has_guessed_verdicts(row.metrics) for row in sweep.rows)
     scores = measure_variant_scores(sweep.rows)
     means = [scores[label].mean if label in scores else fmean(values) for label, values in accuracies.items()]
     return {
@@ -40,6 +41,7 @@ def _summarize_sweep(sweep: SubmittedSweep, is_shown: bool) -> dict[str, Any]:
         "about": sweep.about,
         "notes": [*sweep.notes, GUESSED_NOTE.capitalize()] if is_guessed else list(sweep.notes),
         "states": dict(Counter(str(row.state) for row in sweep.rows)),
+        "measure": measure.word,
         "accuracy": [min(means), max(means)] if means else None,
         "shown": is_shown,
         "problem": sweep.problem,

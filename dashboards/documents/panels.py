@@ -6,21 +6,20 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from minrl.analysis.figures.panels import (
-    ACCURACY_PANEL,
     ENTROPY_PANEL,
     KL_K1_PANEL,
     KL_K3_PANEL,
     MetricPanel,
+    choose_training_panel,
     list_imported_metric_panels,
     make_held_out_panel,
     select_comparison_panels,
 )
 from minrl.analysis.measures.benchmarks import find_benchmark_metrics
-from minrl.analysis.measures.endpoints import METRIC_PREFIX, PASS_PREFIX, get_endpoint
+from minrl.analysis.measures.endpoints import METRIC_PREFIX, PASS_PREFIX, choose_runs_measure, get_endpoint
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.scoring import describe_scored_sample
 from minrl.core import keys
-from minrl.core.guessed_verdicts import rename_accuracy
 
 GROUP_PANELS = (
     MetricPanel(keys.GROUP_MIXED, "Groups with right and wrong", "share of groups"),
@@ -96,12 +95,14 @@ def build_metric_sections(runs: Runs, logged: Collection[str]) -> list[dict[str,
         return _serialize_sections(panels_by_title, logged)
     sample = describe_scored_sample(runs)
     divergence = f"Entropy and divergence, from {sample}" if sample else "Entropy and divergence"
+    measure = choose_runs_measure(runs)
+    pass_panel = _make_pass_at_k_panel(logged) if measure.is_share else None
     return _serialize_sections(
         {
-            "Accuracy": (make_held_out_panel(runs), ACCURACY_PANEL, _make_pass_at_k_panel(logged)),
+            measure.word.capitalize(): (make_held_out_panel(runs), choose_training_panel(runs), pass_panel),
             divergence: (ENTROPY_PANEL, KL_K1_PANEL if KL_K1_PANEL.key in logged else KL_K3_PANEL, LENGTH_PANEL),
             "Episodes": EPISODE_PANELS,
-            "Groups": GROUP_PANELS,
+            "Groups": GROUP_PANELS if measure.is_share else (),
             "Health": (GRAD_NORM_PANEL, CLIP_FRACTION_PANEL, TRUNCATION_PANEL),
         },
         logged,
@@ -139,18 +140,16 @@ def _make_pass_at_k_panel(logged: Collection[str]) -> MetricPanel | None:
 def _serialize_sections(panels_by_title: Sections, logged: Collection[str]) -> list[dict[str, Any]]:
     """Sections for JSON, without panels of metrics that were not logged."""
     logged_panels = {
-        rename_accuracy(title, logged): [
-            _panel_to_dict(panel, logged) for panel in panels if panel and panel.key in logged
-        ]
+        title: [_panel_to_dict(panel) for panel in panels if panel and panel.key in logged]
         for title, panels in panels_by_title.items()
     }
     return [{"title": title, "panels": panels} for title, panels in logged_panels.items() if panels]
 
 
-def _panel_to_dict(panel: MetricPanel, logged: Collection[str]) -> dict[str, Any]:
+def _panel_to_dict(panel: MetricPanel) -> dict[str, Any]:
     return {
         "metric": panel.key,
-        "title": rename_accuracy(panel.title, logged) if panel.unit == ACCURACY_PANEL.unit else panel.title,
+        "title": panel.title,
         "unit": panel.unit,
         "percent": get_endpoint(METRIC_PREFIX + panel.key).is_share,  # the page multiplies its curves by 100
         "markers": panel.markers,

@@ -40,7 +40,6 @@ from minrl.analysis.runs.completeness import describe_unfinished_trials
 from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.core.guessed_verdicts import rename_accuracy
 from minrl.core.values import join_truncated
 from minrl.dashboards.documents.claims import build_verdict_rows
 from minrl.dashboards.documents.overview import get_default_baseline
@@ -307,7 +306,7 @@ def _build_held_out_table(
     return {
         "title": "Every variant on each benchmark"
         if is_imported(runs)
-        else rename_accuracy("Held-out accuracy, by set", runs.all_keys),
+        else f"{comparisons.measure.name.capitalize()}, by set",
         "head": ["variant", *text.head[1:]],
         "rows": text.rows,
         "note": text.note,

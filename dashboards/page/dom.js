@@ -60,6 +60,12 @@ export function percent(share) {
   return `${number(value % 1 === 0.25 ? value - 0.05 : value, 1)}%`;
 }
 
+/** A run's result: an accuracy in percent, or a score as it is. `measure` is "accuracy" or "score". */
+export function formatResult(value, measure) {
+  if (measure === "accuracy" || value === null || value === undefined) return percent(value);
+  return number(value, Math.abs(value) >= 10 ? 2 : 3);
+}
+
 /** A difference with its sign. */
 export function signed(value, digits = 3) {
   const rounded = value === null || value === undefined ? value : Number(value.toFixed(digits)); // never "-0.000"

@@ -226,12 +226,10 @@ def write_difference_figure(comparisons: Comparisons, against: str, folder: Path
     """Writes the figure of two variants, if they have curves to subtract, and prints the path of each file."""
     from minrl.analysis.figures.differences import difference_skip_reason, draw_difference_curves
     from minrl.analysis.figures.files import NO_BROWSER_MESSAGE, find_browser, write_drawings
-    from minrl.analysis.figures.guessed_verdicts import relabel_guessed_accuracy
 
     if difference_skip_reason(comparisons.runs, against) is not None:
         return
     drawing = draw_difference_curves(comparisons.runs, comparisons.budget, against, comparisons.unpaired)
-    drawing = relabel_guessed_accuracy(drawing, comparisons.runs)
     with_png = png and find_browser() is not None
     for path in write_drawings([drawing], folder, "", ["png"] if with_png else []):
         typer.echo(str(path))

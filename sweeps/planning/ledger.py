@@ -15,6 +15,7 @@ from typing import Any
 from minrl.core import keys, run_score
 from minrl.core.errors import ConfigError, DamagedError, did_you_mean
 from minrl.core.nonfatal import warn_on_error
+from minrl.core.run_score import Measure
 from minrl.core.values import format_axis_values
 from minrl.sweeps.planning.trials import PLAN_FILE, read_plan
 from minrl.trainer.records.directory import (
@@ -32,7 +33,7 @@ from minrl.trainer.records.result_versions import legacy_multi_turn_warnings
 from minrl.trainer.records.resuming import has_more_steps, why_results_outdated
 from minrl.trainer.records.stop_request import read_stop_request
 from minrl.trainer.trial.display.no_signal import read_no_signal_warnings
-from minrl.trainer.trial.display.progress import extract_held_out_curve, held_out_accuracy
+from minrl.trainer.trial.display.progress import extract_held_out_curve
 
 
 class TrialState(StrEnum):
@@ -91,30 +92,45 @@ class TrialRow:
         """The variant with the values of the sweep's axes, as in figures and tables."""
         return ", ".join([self.variant, *format_axis_values(self.axes)])
 
-    @cached_property
-    def late_accuracy(self) -> float | None:
+    def read_late_result(self, measure: Measure) -> float | None:
         """The mean of a finished trial's held-out curve over the last quarter of the steps."""
-        if run_score.read_accuracy(self.metrics, run_score.CURVE_PREFIX) is None:
+        if measure.find_key(self.metrics, [run_score.CURVE]) is None:
             return None
-        curve = extract_held_out_curve(TrialRecord(self.path).metric_lines())
-        return run_score.compute_late_accuracy(curve, self.step, self.steps or self.step)
+        return self._late_results[measure]
+
+    @cached_property
+    def _late_results(self) -> dict[Measure, float | None]:
+        lines = TrialRecord(self.path).metric_lines()
+        curves = {measure: extract_held_out_curve(lines, measure) for measure in run_score.MEASURES}
+        planned_steps = self.steps or self.step
+        return {
+            measure: run_score.compute_late_result(curve, self.step, planned_steps) for measure, curve in curves.items()
+        }
 
     @property
     def has_final_evaluation(self) -> bool:
-        return run_score.read_accuracy(self.metrics, run_score.FINAL_PREFIX) is not None
+        return run_score.ACCURACY.find_key(self.metrics, [run_score.FINAL]) is not None
+
+    def read_result(self, measure: Measure) -> float | None:
+        """The trial's result (`minrl.core.run_score`); None until the trial has finished."""
+        if self.state not in FINISHED_STATES:
+            return None
+        return measure.read(self.metrics) if self.has_final_evaluation else self.read_late_result(measure)
+
+    def read_newest_result(self, measure: Measure) -> float | None:
+        """`read_result`, or else the newest point of the held-out curve, or else the same on training problems."""
+        values = (self.read_result(measure), measure.read(self.metrics), self.metrics.get(measure.training_key))
+        return next((value for value in values if value is not None), None)
 
     @property
     def score(self) -> float | None:
-        """The held-out accuracy (`minrl.core.run_score`); None until the trial has finished."""
-        if self.state not in FINISHED_STATES:
-            return None
-        return held_out_accuracy(self.metrics) if self.has_final_evaluation else self.late_accuracy
+        """`read_result` for this trial alone."""
+        return self.read_result(run_score.choose_measure(self.metrics))
 
     @property
     def accuracy(self) -> float | None:
-        """`score`, or else the newest point of the held-out curve, or else the training accuracy."""
-        held_out = held_out_accuracy(self.metrics) if self.score is None else self.score
-        return self.metrics.get(keys.REWARD_ACCURACY) if held_out is None else held_out
+        """`read_newest_result` for the accuracy."""
+        return self.read_newest_result(run_score.ACCURACY)
 
     @property
     def name(self) -> str:

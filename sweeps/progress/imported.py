@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
-from functools import cached_property
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from minrl.analysis.measures.run_scores import measure_late_accuracies
+from minrl.analysis.measures.run_scores import measure_late_results
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.completeness import get_trial_states
 from minrl.core.addresses import redact_credentials
+from minrl.core.run_score import MEASURES, Measure
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.logged_warnings import find_run_warnings
 
@@ -20,14 +21,13 @@ from minrl.sweeps.progress.logged_warnings import find_run_warnings
 class _LoggedTrialRow(TrialRow):
     """A trial without a folder, from which its curve could be read."""
 
-    logged_late_accuracy: float | None = None
+    logged_late_results: Mapping[str, float | None] = field(default_factory=dict)  # by the measure's word
 
-    @cached_property
-    def late_accuracy(self) -> float | None:
-        return self.logged_late_accuracy
+    def read_late_result(self, measure: Measure) -> float | None:
+        return self.logged_late_results.get(measure.word)
 
     def to_dict(self) -> dict[str, Any]:
-        return {name: value for name, value in super().to_dict().items() if name != "logged_late_accuracy"}
+        return {name: value for name, value in super().to_dict().items() if name != "logged_late_results"}
 
 
 def read_archive_trial_rows(study: Path) -> list[TrialRow]:
@@ -46,7 +46,10 @@ def build_archive_trial_rows(runs: Runs) -> list[TrialRow]:
     trials = get_trial_states(replace(runs, runs=table)).fillna({"steps": 0, "reason": ""})
     max_step = int(trials["step"].max())  # stands in for the planned steps of other trainers
     warnings = {trial_ids[run_id]: tuple(lines) for run_id, lines in find_run_warnings(runs).items()}
-    late = {trial_ids[run_id]: value for run_id, value in measure_late_accuracies(runs).items()}
+    late = {
+        measure.word: {trial_ids[run_id]: value for run_id, value in measure_late_results(runs, measure).items()}
+        for measure in MEASURES
+    }
     return [
         _LoggedTrialRow(
             variant=str(trial["variant"]),
@@ -60,7 +63,7 @@ def build_archive_trial_rows(runs: Runs) -> list[TrialRow]:
             metrics=metrics.get(trial["trial_id"], {}),
             reason=None if trial["reason"] in ("", trial["standing"]) else trial["reason"],
             warnings=warnings.get(trial["trial_id"], ()),
-            logged_late_accuracy=late.get(trial["trial_id"]),
+            logged_late_results={word: by_trial.get(trial["trial_id"]) for word, by_trial in late.items()},
         )
         for trial in trials.to_dict("records")
     ]

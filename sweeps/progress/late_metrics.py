@@ -9,17 +9,23 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from minrl.core import keys
+from minrl.core.run_score import Measure
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow
+from minrl.sweeps.progress.variant_scores import choose_sweep_measure
 
 if TYPE_CHECKING:
     import pandas as pd
 
     from minrl.analysis.runs import Runs
 
-HELD_OUT_PREFIX = keys.val_key(keys.VAL_ALL, keys.AVERAGE_AT)
 SUMMARY_METRICS = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1)
 
 LateMeansByLabel = dict[str, dict[str, list[float]]]  # grid cell -> metric -> one mean per trial
+
+
+def list_summary_metrics(measure: Measure) -> tuple[str, ...]:
+    """The training accuracy or score, the entropy and the KL."""
+    return measure.training_key, *SUMMARY_METRICS[1:]
 
 
 def compute_late_means(rows: Sequence[TrialRow]) -> LateMeansByLabel:
@@ -27,16 +33,19 @@ def compute_late_means(rows: Sequence[TrialRow]) -> LateMeansByLabel:
     runs = _load_finished_runs(rows)
     if runs is None:
         return _group_by_label(rows, None, {})
+    from minrl.analysis.measures.endpoints import get_endpoint
     from minrl.analysis.measures.outcomes import compute_late_means
 
-    metric_keys = (*(key for key in runs.logged if key.startswith(HELD_OUT_PREFIX)), *SUMMARY_METRICS)
+    measure = choose_sweep_measure(rows)
+    curves = filter(get_endpoint("score", measure).uses, runs.logged)
+    metric_keys = (*curves, *list_summary_metrics(measure))
     return _group_by_label(rows, runs, {key: compute_late_means(runs, key) for key in metric_keys})
 
 
 def measure_summary_endpoints(rows: Sequence[TrialRow]) -> tuple[dict[str, list[list[float]]], bool]:
-    """The held-out accuracy at the end, the late entropy and the late KL of each grid cell's finished trials.
+    """The result, the late entropy and the late KL of each grid cell's finished trials.
 
-    Also returns whether the accuracy is from the final evaluation.
+    Also returns whether the result is from the final evaluation.
     """
     runs = _load_finished_runs(rows)
     if runs is None:
@@ -47,7 +56,8 @@ def measure_summary_endpoints(rows: Sequence[TrialRow]) -> tuple[dict[str, list[
 
     histories = RunHistories(runs)
     names = (EndScoreResolver(histories).resolve(STEADY_SCORE, list(runs.runs["run_id"])), "entropy_late", "kl_late")
-    by_label = _group_by_label(rows, runs, {name: histories.measure(get_endpoint(name)) for name in names})
+    measure = choose_sweep_measure(rows)
+    by_label = _group_by_label(rows, runs, {name: histories.measure(get_endpoint(name, measure)) for name in names})
     columns = {label: [values.get(name, []) for name in names] for label, values in by_label.items()}
     is_final = names[0] in FINAL_EVAL_ENDPOINTS
     return columns, is_final

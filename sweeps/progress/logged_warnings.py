@@ -10,7 +10,12 @@ import pandas as pd
 from minrl.analysis.runs import Runs
 from minrl.core import keys
 from minrl.core.guessed_verdicts import GUESSED_KEYS, GUESSED_WARNING
-from minrl.trainer.trial.display.no_signal import find_no_signal_warnings, is_signal_metric, may_lack_reward_signal
+from minrl.trainer.trial.display.no_signal import (
+    find_no_signal_warnings,
+    is_signal_metric,
+    may_lack_reward_signal,
+    uses_verdicts,
+)
 
 
 def find_run_warnings(runs: Runs) -> dict[str, list[str]]:
@@ -34,8 +39,10 @@ def _compute_warnings(runs: Runs) -> dict[str, list[str]]:
         settings = _drop_missing_values(settings_by_run[run_id])
         if warnings := find_no_signal_warnings(list(steps.values()), settings, settings.get("state") in keys.ENDED):
             warnings_by_run[str(run_id)] = warnings
-    for run_id in runs.metrics.loc[runs.metrics["key"].isin(GUESSED_KEYS), "run_id"].unique():
-        warnings_by_run.setdefault(str(run_id), []).insert(0, GUESSED_WARNING)
+    guessed = runs.metrics.loc[runs.metrics["key"].isin(GUESSED_KEYS), "run_id"].unique()
+    for run in runs.runs[runs.runs["run_id"].isin(guessed)].to_dict("records"):
+        if uses_verdicts(_drop_missing_values(run)):
+            warnings_by_run.setdefault(str(run["run_id"]), []).insert(0, GUESSED_WARNING)
     return warnings_by_run
 
 

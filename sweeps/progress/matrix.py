@@ -10,18 +10,21 @@ import math
 import statistics
 import textwrap
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import chain
 
 from rich.console import Group
 from rich.table import Table
 from rich.text import Text
 
 from minrl.core import keys
-from minrl.core.guessed_verdicts import GUESSED_HEADING, GUESSED_KEYS, rename_accuracy
-from minrl.core.run_score import CURVE_NAME, SCORE_NAME, format_percent
+from minrl.core.run_score import CURVE_NAME, Measure
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
-from minrl.sweeps.progress.variant_scores import VariantScore, list_score_notes, measure_variant_scores
-from minrl.trainer.trial.display.progress import format_keeping_nonzero, held_out_accuracy
+from minrl.sweeps.progress.variant_scores import (
+    VariantScore,
+    choose_sweep_measure,
+    list_score_notes,
+    measure_variant_scores,
+)
+from minrl.trainer.trial.display.progress import format_keeping_nonzero
 
 STATE_COLOURS = {
     TrialState.running: "cyan",
@@ -42,17 +45,15 @@ STATE_MARKS = {  # running trials show their percentage instead
 MARK_WIDTH, WORD_WIDTH = 2, 11  # width of a cell: "45", "interrupted"
 COLUMN_GAP = 2
 NUMBER_WIDTH, PERCENT_WIDTH = 8, 5  # width of "held-out" or "(39.8%)", and of "steps"
-SCORE_HEADING = SCORE_NAME.replace(" ", "\n")
 NO_BREAK = "\N{NO-BREAK SPACE}"
 MIN_NAME_WIDTH = 16  # minimum length of shortened names; if this is not enough, seeds continue on a second line
 OPTIONAL_COLUMNS = {"last entropy": keys.ROLLOUT_ENTROPY, "last KL": keys.ROLLOUT_KL_K1}  # at the newest step
 
 
-def name_score_column(rows: Iterable[TrialRow], heading: str = SCORE_HEADING) -> str:
-    """The heading of an accuracy, or its other name if any trial has guessed verdicts."""
-    return rename_accuracy(
-        heading, {key for row in rows for key in GUESSED_KEYS if key in row.metrics}, GUESSED_HEADING
-    )
+def format_two_line_heading(name: str) -> str:
+    """Moves the last word to a second line."""
+    first, _, last = name.rpartition(" ")
+    return f"{first}\n{last}"
 
 
 def render_status_matrix(rows: Sequence[TrialRow], width: int, max_lines: int | None = None) -> Group:
@@ -61,18 +62,20 @@ def render_status_matrix(rows: Sequence[TrialRow], width: int, max_lines: int | 
     for row in rows:
         by_label.setdefault(row.label, []).append(row)
     scores = measure_variant_scores(rows)
-    accuracies = {label: _format_held_out_accuracy(trials, scores.get(label)) for label, trials in by_label.items()}
+    measure = choose_sweep_measure(rows)
+    heading = format_two_line_heading(measure.name)
+    results = {label: _format_result(trials, scores.get(label), measure) for label, trials in by_label.items()}
     notes = [line for note in list_score_notes(scores) for line in textwrap.wrap(note, width)]
     if max_lines is not None:
         max_lines = max(1, max_lines - len(notes))
     seeds = list(dict.fromkeys(row.seed for row in rows))
-    score_width = max(NUMBER_WIDTH, *map(len, name_score_column(rows).splitlines()))
+    score_width = max(NUMBER_WIDTH, *map(len, results.values()))
     free_width = width - score_width - PERCENT_WIDTH - 2 * COLUMN_GAP  # these two columns are always shown
     max_name_width = max(len("variant"), *map(len, by_label))
     spare_width = free_width - max_name_width - len(seeds) * (WORD_WIDTH + COLUMN_GAP)
     if spare_width >= 0:
         visible = _select_visible_variants(by_label, max_lines)
-        table = _build_wide_table(visible, accuracies, seeds, _select_fitting_columns(spare_width))
+        table = _build_wide_table(visible, heading, results, seeds, _select_fitting_columns(spare_width))
         legend = []
     else:
         cell_width = max(MARK_WIDTH, *(len(str(seed)) for seed in seeds)) + 1
@@ -80,10 +83,10 @@ def render_status_matrix(rows: Sequence[TrialRow], width: int, max_lines: int | 
         per_line = max(1, (free_width - COLUMN_GAP - name_width) // cell_width)
         seed_lines = [seeds[start : start + per_line] for start in range(0, len(seeds), per_line)]
         visible = _select_visible_variants(by_label, max_lines and max_lines // len(seed_lines))
-        table = _build_compact_table(visible, accuracies, seed_lines, cell_width, name_width)
+        table = _build_compact_table(visible, heading, results, seed_lines, cell_width, name_width)
         legend = _build_legend(rows)
-    if any(accuracies[label].startswith("(") for label in visible):
-        legend.append(f"(12.3%) newest point of the {CURVE_NAME}")
+    if any(results[label].startswith("(") for label in visible):
+        legend.append(f"({measure.format(0.123)}) newest point of the {CURVE_NAME}")
     if len(visible) < len(by_label):
         legend.append(f"and {len(by_label) - len(visible)} more variants")
     if legend:
@@ -148,14 +151,15 @@ def _select_visible_variants(
 
 def _build_wide_table(
     by_label: Mapping[str, list[TrialRow]],
-    accuracies: Mapping[str, str],
+    result_heading: str,
+    results: Mapping[str, str],
     seeds: Sequence[int],
     extra_columns: Sequence[str],
 ) -> Table:
     table = _make_borderless_table()
     for seed in seeds:
         table.add_column(f"seed {seed}", min_width=WORD_WIDTH)
-    for heading in (name_score_column(chain(*by_label.values())), *extra_columns):
+    for heading in (result_heading, *extra_columns):
         table.add_column(heading, justify="right", min_width=NUMBER_WIDTH)
     table.add_column("steps", justify="right", min_width=PERCENT_WIDTH)
     for label, rows in by_label.items():
@@ -169,13 +173,14 @@ def _build_wide_table(
             format_metric(mean_or_none(row.metrics.get(OPTIONAL_COLUMNS[name]) for row in counted))
             for name in extra_columns
         ]
-        table.add_row(Text(label), *cells, accuracies[label], *extra_cells, _format_percent_done(rows))
+        table.add_row(Text(label), *cells, results[label], *extra_cells, _format_percent_done(rows))
     return table
 
 
 def _build_compact_table(
     by_label: Mapping[str, list[TrialRow]],
-    accuracies: Mapping[str, str],
+    result_heading: str,
+    results: Mapping[str, str],
     seed_lines: Sequence[Sequence[int]],
     cell_width: int,
     name_width: int,
@@ -183,14 +188,14 @@ def _build_compact_table(
     """Builds a table with a short mark for each seed. Each entry of `seed_lines` gets its own line."""
     table = _make_borderless_table(name_width)
     table.add_column("\n".join("".join(f"{seed:>{cell_width}}" for seed in line) for line in seed_lines), no_wrap=True)
-    table.add_column(name_score_column(chain(*by_label.values())), justify="right", min_width=NUMBER_WIDTH)
+    table.add_column(result_heading, justify="right", min_width=NUMBER_WIDTH)
     table.add_column("steps", justify="right", min_width=PERCENT_WIDTH)
     for (label, rows), name in zip(by_label.items(), shorten_names_uniquely(list(by_label), name_width), strict=True):
         by_seed = {row.seed: row for row in rows}
         marks = Text("\n").join(
             Text.assemble(*(_format_state_mark(by_seed.get(seed), cell_width) for seed in line)) for line in seed_lines
         )
-        table.add_row(Text(name), marks, accuracies[label], _format_percent_done(rows))
+        table.add_row(Text(name), marks, results[label], _format_percent_done(rows))
     return table
 
 
@@ -241,18 +246,18 @@ def _format_state(row: TrialRow) -> str:
     return f"running {_compute_percent_done(row)}%" if row.state is TrialState.running else str(row.state)
 
 
-def _format_held_out_accuracy(rows: Sequence[TrialRow], score: VariantScore | None) -> str:
+def _format_result(rows: Sequence[TrialRow], score: VariantScore | None, measure: Measure) -> str:
     """The variant's score. Until it has one, the mean of its trials' newest evaluations, in brackets."""
     if score is not None:
-        return format_percent(score.mean)
-    newest = mean_or_none(held_out_accuracy(row.metrics) for row in rows)
-    return "" if newest is None else f"({format_percent(newest)})"
+        return measure.format(score.mean)
+    newest = mean_or_none(measure.read(row.metrics) for row in rows)
+    return "" if newest is None else f"({measure.format(newest)})"
 
 
-def format_summary_metrics(values: Iterable[float | None]) -> list[str]:
-    """Formats an accuracy, an entropy and a KL."""
-    accuracy, *others = values
-    return [format_percent(accuracy), *map(format_metric, others)]
+def format_summary_metrics(values: Iterable[float | None], measure: Measure) -> list[str]:
+    """Formats an accuracy or a score, an entropy and a KL."""
+    result, *others = values
+    return [measure.format(result), *map(format_metric, others)]
 
 
 def format_metric(value: float | None) -> str:

@@ -10,39 +10,40 @@ from dataclasses import dataclass, field
 from rich.console import Console, Group
 from rich.text import Text
 
-from minrl.core import keys
 from minrl.core.durations import format_duration
-from minrl.core.run_score import format_percent
+from minrl.core.guessed_verdicts import MEAN_SCORE_NOTE
+from minrl.core.run_score import Measure
 from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.core.values import join_truncated
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.planning.plan_changes import format_trial_names
-from minrl.sweeps.progress.late_metrics import SUMMARY_METRICS, measure_summary_endpoints
+from minrl.sweeps.progress.late_metrics import SUMMARY_METRICS, list_summary_metrics, measure_summary_endpoints
 from minrl.sweeps.progress.matrix import (
     STATE_COLOURS,
     compute_fraction_done,
     format_summary_metrics,
+    format_two_line_heading,
     mean_or_none,
-    name_score_column,
 )
-from minrl.sweeps.progress.variant_scores import list_score_notes, measure_variant_scores
+from minrl.sweeps.progress.side_columns import compute_base_result, tabulate_side_cells
+from minrl.sweeps.progress.variant_scores import choose_sweep_measure, list_score_notes, measure_variant_scores
 from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.trial.display.progress import held_out_accuracy
 
 LONG_STEP_S = 10.0  # after this time in a step, a running trial is shown with its current activity
 MAX_LISTED_TRIALS = 4  # maximum number of trials that are described individually
 
 
 def build_trial_table(rows: Sequence[TrialRow]) -> TextTable:
-    """One row per trial: state, step, held-out accuracy, the newest training metrics, and the time left."""
+    """One row per trial: state, step, result, the newest training metrics, and the time left."""
+    measure = choose_sweep_measure(rows)
     headings = [
         "\nvariant",
         "\nseed",
         "\nstate",
         "\nstep",
-        name_score_column(rows),
-        name_score_column(rows, "training\naccuracy"),
+        format_two_line_heading(measure.name),
+        format_two_line_heading(measure.training_name),
         "last\nentropy",
         "last\nKL",
     ]
@@ -55,8 +56,8 @@ def build_trial_table(rows: Sequence[TrialRow]) -> TextTable:
             row.seed,
             StyledText(_describe_state(row), STATE_COLOURS.get(row.state, "dim")),
             row.progress,
-            format_percent(row.score),
-            *format_summary_metrics(map(row.metrics.get, SUMMARY_METRICS)),
+            measure.format(row.read_result(measure)),
+            *format_summary_metrics(map(row.metrics.get, list_summary_metrics(measure)), measure),
         ]
         if row.state is TrialState.running:
             cells.append(format_duration(row.seconds_left))
@@ -89,11 +90,11 @@ class SweepComparison:
 
 
 def build_sweep_summary_table(rows: Sequence[TrialRow], outcome: SweepComparison | None) -> Group:
-    """One row per variant: means over finished seeds of held-out accuracy before and after, entropy and KL.
+    """One row per variant: means over finished seeds of the result before and after, its side columns, entropy and KL.
 
-    A note follows if before and after are from different evaluations.
+    The base model gets a row for the side columns. A note follows if before and after are from different evaluations.
     """
-    number_headings = ["\nseeds", "before\ntraining", name_score_column(rows), "\nentropy", "\nKL"]
+    measure = choose_sweep_measure(rows)
     marks = {**describe_trials_not_done(rows), **(outcome.marks if outcome else {})}
     by_label: dict[str, list[TrialRow]] = {row.label: [] for row in rows}
     for row in rows:
@@ -101,24 +102,32 @@ def build_sweep_summary_table(rows: Sequence[TrialRow], outcome: SweepComparison
             by_label[row.label].append(row)
     trial_levels, is_final = measure_summary_endpoints(rows) if outcome is None else ({}, False)
     scores = measure_variant_scores(rows)
+    side = tabulate_side_cells(rows, scores, measure)
     notes = []
     lines = []
     for label, ended in by_label.items():
         if outcome is None:
-            values = format_summary_metrics(map(mean_or_none, trial_levels.get(label, [[]] * len(SUMMARY_METRICS))))
+            levels = map(mean_or_none, trial_levels.get(label, [[]] * len(SUMMARY_METRICS)))
+            values = format_summary_metrics(levels, measure)
             if label in scores:  # a variant can have a better evaluation than the one that all trials share
-                values[0], is_final = format_percent(scores[label].mean), scores[label].is_final
+                values[0], is_final = measure.format(scores[label].mean), scores[label].is_final
         else:
-            values = format_summary_metrics(outcome.levels.get(label, [None] * len(SUMMARY_METRICS)))
+            values = format_summary_metrics(outcome.levels.get(label, [None] * len(SUMMARY_METRICS)), measure)
             is_final = label in outcome.final_variants
-        initial_accuracy = _compute_base_model_accuracy(ended) if is_final else None
-        if initial_accuracy is None:
-            initial_accuracy = mean_or_none(map(_read_initial_accuracy, ended))
-            if is_final and initial_accuracy is not None:
+        before = compute_base_result([row.metrics for row in ended], measure) if is_final else None
+        if before is None:
+            before = mean_or_none(_read_initial_result(row, measure) for row in ended)
+            if is_final and before is not None:
                 notes = [Text(NO_BASE_EVALUATION, "dim")]
         mark = [marks.get(label, "")] if marks else []
-        lines.append([label, str(len(ended)), format_percent(initial_accuracy), *values, *mark])
+        result, *others = values
+        lines.append([label, str(len(ended)), measure.format(before), result, *side.by_label[label], *others, *mark])
+    lines += [[label, "", "", *cells] for label, cells in side.base_rows.items()]
+    if not measure.is_share:
+        notes.append(Text(MEAN_SCORE_NOTE, "dim"))
     notes += [Text(note, "dim") for note in list_score_notes(scores)]
+    names = ["seeds", "before training", measure.name, *side.headings, "entropy", "KL"]
+    number_headings = list(map(format_two_line_heading, names))
     headings = ["\nvariant", *number_headings]
     if marks:
         headings.append("\nruns")
@@ -134,18 +143,10 @@ def describe_trials_not_done(rows: Sequence[TrialRow]) -> dict[str, str]:
     return {label: format_state_counts(variant_rows) for label, variant_rows in by_label.items()}
 
 
-def _compute_base_model_accuracy(rows: Sequence[TrialRow]) -> float | None:
-    """The mean accuracy of the trials' base models in the final evaluation; None unless all trials have it."""
-    prefix = keys.base_final_key(keys.VAL_ALL, keys.AVERAGE_AT)
-    by_trial = [[value for key, value in row.metrics.items() if key.startswith(prefix)] for row in rows]
-    values = [accuracies[0] for accuracies in by_trial if accuracies]
-    return mean_or_none(values) if len(values) == len(rows) else None
-
-
-def _read_initial_accuracy(row: TrialRow) -> float | None:
-    """The held-out accuracy at step 0."""
+def _read_initial_result(row: TrialRow, measure: Measure) -> float | None:
+    """The held-out accuracy or score at step 0."""
     first = TrialRecord(row.path).first_metrics()
-    return held_out_accuracy(first.metrics) if first and first.step == 0 else None
+    return measure.read(first.metrics) if first and first.step == 0 else None
 
 
 def print_differing_settings(by_variant: Mapping[str, Mapping[str, str]], console: Console) -> None:

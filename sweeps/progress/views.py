@@ -18,12 +18,11 @@ from rich.text import Text
 from minrl.core.durations import format_duration
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json, write_checksummed_json
-from minrl.core.guessed_verdicts import GUESSED_NAME, rename_accuracy
 from minrl.core.nonfatal import open_display, warn_on_error
-from minrl.core.run_score import CURVE_NAME, LATE_NAME, SCORE_NAME, format_percent
+from minrl.core.run_score import CURVE_NAME, choose_measure
 from minrl.sweeps.planning.estimate.duration import estimate_seconds_left
 from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, TrialRow, TrialState
-from minrl.sweeps.progress.late_metrics import SUMMARY_METRICS
+from minrl.sweeps.progress.late_metrics import list_summary_metrics
 from minrl.sweeps.progress.matrix import (
     compute_fraction_done,
     format_summary_metrics,
@@ -37,7 +36,7 @@ from minrl.sweeps.progress.table import (
     format_trial_warnings,
 )
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY, held_out_accuracy
+from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY
 
 SUMMARY_EVERY_S = 30.0
 MAX_DETAIL_LINES = 5  # maximum number of details in a live display
@@ -324,16 +323,14 @@ def _strip_progress(activity: str) -> str:
 
 
 def _describe_ended_trial(row: TrialRow) -> str:
-    train_accuracy, entropy, kl = format_summary_metrics(map(row.metrics.get, SUMMARY_METRICS))
+    measure = choose_measure(row.metrics)
+    training, entropy, kl = format_summary_metrics(map(row.metrics.get, list_summary_metrics(measure)), measure)
     if row.score is None:
-        label, held_out = CURVE_NAME, format_percent(held_out_accuracy(row.metrics))
+        label, held_out = CURVE_NAME, measure.format(measure.read(row.metrics))
     else:
-        label, held_out = SCORE_NAME if row.has_final_evaluation else LATE_NAME, format_percent(row.score)
-    accuracy = f"{label} {held_out}" if held_out else f"training accuracy {train_accuracy}"
+        label, held_out = measure.name if row.has_final_evaluation else measure.late_name, measure.format(row.score)
+    result = f"{label} {held_out}" if held_out else f"{measure.training_name} {training}"
     optional_metrics = {"last entropy": entropy, "last KL": kl}  # other trainers may not log them
-    numbers = [
-        rename_accuracy(accuracy, row.metrics, f"{GUESSED_NAME}:"),
-        *(f"{name} {value}" for name, value in optional_metrics.items() if value),
-    ]
-    summary = ", ".join(numbers) if train_accuracy or held_out else "no steps"
+    numbers = [result, *(f"{name} {value}" for name, value in optional_metrics.items() if value)]
+    summary = ", ".join(numbers) if training or held_out else "no steps"
     return f"{row.name}: {row.state} at step {row.progress}, {row.reason or summary}"

@@ -15,8 +15,8 @@ from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.text import Text
 
 from minrl.core.durations import format_clock
-from minrl.core.guessed_verdicts import GUESSED_NAME, GUESSED_WARNING
-from minrl.core.run_score import format_percent
+from minrl.core.guessed_verdicts import MEAN_SCORE_NOTE
+from minrl.core.run_score import format_percent, format_score
 from minrl.core.text_table import TextTable
 from minrl.trainer.config.device import runs_on_gpu
 from minrl.trainer.config.sampling import DEFAULT_SAMPLING, eval_sampling_options
@@ -82,7 +82,7 @@ def list_evaluation_warnings(plan: EvaluationPlan, result: EvaluationResult) -> 
     """Warnings about results that may mislead, with what to write instead."""
     yield from plan.trained_on
     if reason := _find_guess_reason(result):
-        yield f"{reason}: {GUESSED_WARNING}"
+        yield f"{reason}: {MEAN_SCORE_NOTE}"
     yield from _system_text_warnings(plan)
     yield from dict.fromkeys(line for rules in plan.rules for line in rules.warnings)
     if differing := plan.find_differing_rules():
@@ -171,12 +171,13 @@ def _make_progress_logger(name: str, console: Console) -> OnProgress:
 
 
 def print_evaluation_tables(console: Console, plan: EvaluationPlan, result: EvaluationResult) -> None:
-    """Prints the tables of every model, and that of their difference if there are two."""
+    """Prints the tables of every model, and that of their difference in accuracy if there are two."""
+    has_verdicts = not _find_guess_reason(result)
+    build_tables = build_metric_tables if has_verdicts else _build_score_tables
     for model, metrics in zip(plan.subjects, result.measures, strict=True):
-        title = f"{model.name}: {GUESSED_NAME}" if _find_guess_reason(result) else model.name
-        for table in build_metric_tables(title, metrics):
+        for table in build_tables(model.name, metrics):
             console.print(table)
-    if result.comparison is not None:
+    if result.comparison is not None and has_verdicts:
         console.print(build_comparison_table(plan, result))
 
 
@@ -193,6 +194,14 @@ def build_metric_tables(name: str, metrics: MetricsBySubset) -> Iterator[Shown]:
             [(label, [_format_share(row.passed[j]) for j in sizes]) for label, row in rows],
         )
     yield _build_responses_table(rows, k)
+
+
+def _build_score_tables(name: str, metrics: MetricsBySubset) -> Iterator[Shown]:
+    """The tables for a reward without a rule for "correct". They have nothing that rests on verdicts."""
+    rows = list(_iter_labelled_rows(metrics))
+    lines = [(label, [f"{row.problems:,}", format_score(row.score) or DASH]) for label, row in rows]
+    yield _build_table(name, ["problems", "mean score"], lines)
+    yield _build_responses_table(rows, k=1)
 
 
 def _build_accuracy_table(

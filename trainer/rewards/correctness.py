@@ -8,7 +8,8 @@ from dataclasses import dataclass
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.guessed_verdicts import GUESSED_ADVICE
-from minrl.trainer.config import TaskConfig
+from minrl.trainer.algorithm.advantage import depends_on_verdicts
+from minrl.trainer.config import AlgorithmConfig, TaskConfig
 from minrl.trainer.rollout import Graded, Group, Verdict
 
 MAX_LISTED_VALUES = 10
@@ -56,11 +57,15 @@ def explain_guessed_verdicts(grades: Sequence[RewardGrade], config: TaskConfig) 
     return ""
 
 
-def reject_guessed_verdicts(groups: Iterable[Group]) -> None:
-    """Raises `ConfigError` if the rule for "correct" is a guess."""
+def reject_guessed_verdicts(groups: Iterable[Group], algorithm: AlgorithmConfig) -> None:
+    """Raises `ConfigError` if the rule for "correct" is a guess, and the algorithm needs it."""
+    if not depends_on_verdicts(algorithm):
+        return
     for group in groups:
         if group.guess_reason:
-            raise ConfigError(f"{group.guess_reason}, so it is unknown which answers are right. {GUESSED_ADVICE}")
+            raise ConfigError(
+                f"{group.guess_reason}, but the algorithm needs to know which responses are correct. {GUESSED_ADVICE}"
+            )
 
 
 def list_distinct_values(values: Iterable[float | None]) -> list[float]:

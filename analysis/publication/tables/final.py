@@ -9,6 +9,7 @@ from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.figures.findings import list_imported_run_notes
 from minrl.analysis.figures.paper import ARXIV, TABLE_1_SETS, read_paper_table_1
 from minrl.analysis.measures.benchmarks import find_benchmark_metrics
+from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.number_format import format_share_in_points
 from minrl.analysis.measures.outcomes import find_end_accuracy_keys, find_held_out_keys
 from minrl.analysis.publication.tables.benchmarks import compute_benchmark_differences, format_score_table
@@ -19,7 +20,6 @@ from minrl.analysis.runs.setups import describe_run_setup, format_setup_columns,
 from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.analysis.statistics.means import MIN_BASES_FOR_RECIPE
 from minrl.core.escapes import escape_markdown
-from minrl.core.guessed_verdicts import rename_accuracy
 from minrl.core.text_table import TextTable
 
 
@@ -46,7 +46,8 @@ def render_final_scores_markdown(runs: Runs, paper: bool = True, against: str | 
     text = format_score_table(
         table, runs, compute_benchmark_differences(Comparisons([runs], checks=False), against) if is_tested else {}
     )
-    lines = format_markdown_header(runs, "scores at the end" if is_imported(runs) else "held-out accuracy")
+    measure = choose_runs_measure(runs)
+    lines = format_markdown_header(runs, "scores at the end" if is_imported(runs) else measure.name)
     lines.append(TextTable(text.head, text.rows, "lr").markdown())
     lines += ["", escape_markdown(text.note) if is_imported(runs) else text.note]
     lines += [escape_markdown(f"{line}.") for line in list_imported_run_notes(runs, against)]
@@ -55,12 +56,13 @@ def render_final_scores_markdown(runs: Runs, paper: bool = True, against: str | 
         generalizes = has_base_model_per_seed(runs) or len(base_seeds) >= MIN_BASES_FOR_RECIPE
         scope = "any base model trained the same way" if generalizes else "these base models"
         lines.append(f"The runs start from {len(base_seeds)} base models. The intervals apply to {scope}.")
-    return "\n".join(lines) + "\n" + (f"\n{_render_paper_table_1()}" if paper and not is_imported(runs) else "")
+    has_paper_table = paper and measure.is_share and not is_imported(runs)
+    return "\n".join(lines) + "\n" + (f"\n{_render_paper_table_1()}" if has_paper_table else "")
 
 
 def format_markdown_header(runs: Runs, title: str) -> list[str]:
     """The lines of Markdown above a table: its title, and the model and task of the runs."""
-    lines = [f"# {runs.sweep}: {rename_accuracy(title, runs.all_keys)}", ""]
+    lines = [f"# {runs.sweep}: {title}", ""]
     if description := describe_run_setup(runs):
         lines += [f"Runs of {description}.", ""]
     return lines

@@ -12,7 +12,7 @@ from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.figures.findings import list_imported_run_notes
 from minrl.analysis.figures.panels import list_imported_metric_panels
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
-from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, METRIC_PREFIX, get_endpoint
+from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, METRIC_PREFIX, choose_runs_measure, get_endpoint
 from minrl.analysis.measures.number_format import LARGE_SCALE, TINY_SCALE, compute_display_scale, format_metric_value
 from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.measures.statuses import describe_incomplete_cells
@@ -23,8 +23,7 @@ from minrl.analysis.runs.setups import describe_table_setup
 from minrl.analysis.statistics.descriptive import interquartile_mean
 from minrl.core import keys
 from minrl.core.escapes import escape_markdown
-from minrl.core.guessed_verdicts import rename_accuracy
-from minrl.core.run_score import format_percent
+from minrl.core.run_score import CURVE, format_percent
 from minrl.core.text_table import TextTable
 
 
@@ -67,8 +66,9 @@ def render_means_markdown(table: pd.DataFrame, marked: Mapping[str, str] | None 
 
 def _get_metric_headings(runs: Runs) -> dict[str, str]:
     """The main metrics of a sweep that its runs have logged, with a heading for each."""
+    measure = choose_runs_measure(runs)
     headings = {
-        keys.REWARD_ACCURACY: "training accuracy",
+        measure.training_key: measure.training_name,
         keys.ROLLOUT_ENTROPY: "entropy (nats)",
         keys.ROLLOUT_KL_K1: "KL to the base model (nats)",
         keys.ROLLOUT_KL_K3: "KL to the base model, k3 (nats)",
@@ -79,9 +79,11 @@ def _get_metric_headings(runs: Runs) -> dict[str, str]:
         for key in logged
         if key.startswith(HELD_OUT_PREFIX)
     }
+    if not measure.is_share:
+        held_out = {key: measure.late_name for key in logged if key == CURVE + measure.metric}
     standard = held_out | {key: heading for key, heading in headings.items() if key in logged}
     if not is_imported(runs):
-        return {key: rename_accuracy(heading, runs.all_keys) for key, heading in standard.items()}
+        return standard
     imported = {
         panel.key: escape_markdown(panel.title)
         for panel in list_imported_metric_panels(runs)

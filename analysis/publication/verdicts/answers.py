@@ -30,7 +30,6 @@ from minrl.analysis.measures.endpoints import SHARE
 from minrl.analysis.publication.verdicts.page import VERDICT_CSS, render_badge, sentence_to_html
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.core.errors import ConfigError
-from minrl.core.guessed_verdicts import rename_accuracy
 
 ACCURACY_ENDPOINTS = (*FINAL_EVAL_ENDPOINTS, "score", "accuracy_late")  # at the end of training; held-out comes first
 
@@ -148,8 +147,7 @@ def _describe_outcome(ablation: AblationQuestion, test: AblationTest) -> str:
     request = test.finding.request
     if request.share is not None:
         return _describe_share_outcome(ablation.change, test)
-    accuracy = "training accuracy" if request.endpoint == "accuracy_late" else "held-out accuracy"
-    accuracy = rename_accuracy(accuracy, request.guessed_keys)
+    accuracy = request.measure.training_name if request.endpoint == "accuracy_late" else request.measure.name
     settings = "".join(f" at {key} = {value}" for key, value in request.at.items())
     return ablation.wording[_decide_outcome(test)].format(ablation.change, accuracy=accuracy) + settings
 

@@ -1,7 +1,7 @@
 /** Every trial of the sweep with its state, progress and problems. */
 
 import { again } from "../documents.js";
-import { duration, h, percent, table } from "../dom.js";
+import { duration, formatResult, h, table } from "../dom.js";
 import { refill } from "../refill.js";
 
 export const title = "Board";
@@ -35,8 +35,8 @@ function sweep({ name, measure, submitted, seeds, rows }) {
     h("p", { class: "faint" }, `Numbers are each trial's held-out ${measure}. In brackets: the newest point of its held-out curve, or else of its training ${measure}.`),
     concern.length ? h("div", { class: "concern" }, h("h4", {}, "Look at"), h("ul", {}, concern)) : null,
     (seeds.length + 1) * COLUMN <= document.getElementById("view").clientWidth
-      ? table(["variant", ...seeds.map((seed) => `seed ${seed}`)], rows.map((row) => [row.point, ...row.cells.map((cell) => trial(cell))]))
-      : table(["variant", `${seeds.length} seeds`], rows.map((row) => [row.point, wrapped(row.cells, seeds)])),
+      ? table(["variant", ...seeds.map((seed) => `seed ${seed}`)], rows.map((row) => [row.point, ...row.cells.map((cell) => trial(cell, measure))]))
+      : table(["variant", `${seeds.length} seeds`], rows.map((row) => [row.point, wrapped(row.cells, measure, seeds)])),
   );
 }
 
@@ -46,8 +46,8 @@ function few(names) {
 }
 
 /** Many seeds of a variant, wrapped over several lines, because one column per seed would not fit on the page. */
-function wrapped(cells, seeds) {
-  return h("div", { class: "trials" }, cells.map((cell, at) => cell && trial(cell, seeds[at])));
+function wrapped(cells, measure, seeds) {
+  return h("div", { class: "trials" }, cells.map((cell, at) => cell && trial(cell, measure, seeds[at])));
 }
 
 /** Why a trial did not end normally, and problems in its newest steps. */
@@ -55,8 +55,8 @@ function troubles(cell) {
   return [cell.standing === "done" ? null : cell.reason, ...cell.alarms].filter(Boolean);
 }
 
-/** The state and accuracy of a trial as text, which bar and colour repeat. `seed` is set if no column shows it. */
-function trial(cell, seed) {
+/** The state and result of a trial as text, which bar and colour repeat. `seed` is set if no column shows it. */
+function trial(cell, measure, seed) {
   if (cell === null) return "";
   const share = cell.steps ? cell.step / cell.steps : 0;
   const running = cell.standing === "running";
@@ -66,7 +66,7 @@ function trial(cell, seed) {
     "div",
     { class: `trial ${cell.standing}`, title: [`step ${cell.step} of ${cell.steps ?? "?"}`, ...troubles(cell)].join("\n") },
     h("span", {}, cell.alarms.length ? "⚠ " : "", named),
-    h("b", {}, cell.is_score || cell.accuracy === null ? percent(cell.accuracy) : `(${percent(cell.accuracy)})`),
+    h("b", {}, cell.is_score || cell.accuracy === null ? formatResult(cell.accuracy, measure) : `(${formatResult(cell.accuracy, measure)})`),
     running ? h("progress", { value: share, max: 1, "aria-label": `${Math.round(100 * share)}% of its steps` }) : null,
     cell.seconds_left ? h("small", {}, `${duration(cell.seconds_left)} left`) : null,
   );

@@ -1,7 +1,7 @@
 /** All sweeps of the runs folder with their notes. Each opens on its own page. */
 
 import { again } from "../documents.js";
-import { h, percent, prose, table } from "../dom.js";
+import { formatResult, h, prose, table } from "../dom.js";
 import { refill } from "../refill.js";
 
 export const title = "History";
@@ -12,21 +12,21 @@ export function show(place) {
     const { sweeps } = await again("history");
     refill(
       place,
-      sweeps.length ? table(["sweep", "notes", "trials", "accuracy", "submitted"], sweeps.map(line), [3]) : h("p", {}, "No sweep was run here."),
-      h("p", { class: "faint" }, "Accuracy ranges from the worst to the best variant. ", prose('Add a note: `minrl note SWEEP "TEXT"`')),
+      sweeps.length ? table(["sweep", "notes", "trials", "result", "submitted"], sweeps.map(line), [3]) : h("p", {}, "No sweep was run here."),
+      h("p", { class: "faint" }, "The result is the held-out accuracy or score, from the worst to the best variant. ", prose('Add a note: `minrl note SWEEP "TEXT"`')),
     );
   };
 }
 
-function line({ name, submitted, about, notes, states, accuracy, shown, problem }) {
+function line({ name, submitted, about, notes, states, measure, accuracy, shown, problem }) {
   const link = h("a", { href: `/sweeps/${encodeURIComponent(name)}/`, "aria-current": shown ? "page" : undefined }, name);
   const trials = Object.entries(states).map(([standing, count]) => `${count} ${standing}`).join(", ");
   const words = [about && h("p", {}, about), ...notes.map((note) => h("p", { class: "note" }, note))];
-  return [link, h("div", { class: "notes" }, words), problem ? h("span", { class: "problem" }, problem) : trials, span(accuracy), submitted];
+  return [link, h("div", { class: "notes" }, words), problem ? h("span", { class: "problem" }, problem) : trials, span(accuracy, measure), submitted];
 }
 
-function span(accuracy) {
+function span(accuracy, measure) {
   if (accuracy === null) return "–";
-  const [low, high] = accuracy.map((each) => percent(each));
+  const [low, high] = accuracy.map((each) => formatResult(each, measure));
   return low === high ? low : `${low} to ${high}`;
 }

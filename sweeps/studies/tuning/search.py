@@ -17,7 +17,7 @@ from rich.text import Text
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.cumulative_cost import pivot_metric_by_step
 from minrl.analysis.measures.end_scores import STEADY_SCORE, EndScoreResolver
-from minrl.analysis.measures.endpoints import KEY_PATTERNS, get_endpoint
+from minrl.analysis.measures.endpoints import KEY_PATTERNS, choose_runs_measure, get_endpoint
 from minrl.analysis.measures.headlines import choose_headline_endpoints, is_higher_better
 from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.runs import ALL_KEYS, Runs, has_custom_trainer
@@ -26,7 +26,6 @@ from minrl.core import keys
 from minrl.core.commands import format_cli_command
 from minrl.core.durations import format_duration
 from minrl.core.errors import ConfigError
-from minrl.core.guessed_verdicts import rename_accuracy
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.text_table import TextTable
 from minrl.core.values import format_scalar, pluralize
@@ -135,7 +134,7 @@ def tune_sweep(submission: Submission, grid: TuningGrid, seeds: Sequence[int], f
     tuned = TuningRecord({key: values.tried for key, values in grid.items()}, tuple(seeds), spent)
     write_tuned_sweep_file(spec, file, overrides, tuned)
     with warn_on_error("the table of best settings"):
-        _print_best_settings(grid, chosen, means, rename_accuracy("accuracy", runs.all_keys), console)
+        _print_best_settings(grid, chosen, means, choose_runs_measure(runs).word, console)
     with warn_on_error("the summary of the tuning"):
         _print_cost(
             tuned, format_cli_command(f"sweep {shlex.quote(str(file))}", submission.runs_dir, submission.uri), console
@@ -190,15 +189,14 @@ METRICS = (*KEY_PATTERNS, *COST_METRICS.values())
 
 
 def compute_mean_accuracies(runs: Runs, grid: TuningGrid) -> dict[str, dict[TuningCell, float]]:
-    """The mean held-out accuracy at the end, over seeds, for each variant and point. After it diverged, a run has 0.
+    """The mean result over seeds, for each variant and point. After it diverged, a run has the worst value.
 
     Raises `ConfigError` if a run was not evaluated.
     """
     histories = RunHistories(runs, after_stop="zero")
     table = runs.runs
-    measured = histories.measure(
-        get_endpoint(EndScoreResolver(histories).resolve(_choose_tuning_endpoint(runs), list(table["run_id"])))
-    )
+    name = EndScoreResolver(histories).resolve(_choose_tuning_endpoint(runs), list(table["run_id"]))
+    measured = histories.measure(get_endpoint(name, choose_runs_measure(runs)))
     has_failed = measured.isna() & histories.ended_early & has_custom_trainer(runs)
     values = measured.mask(has_failed, min(0.0, measured.min())).to_numpy()
     if (missing := table[values != values]).size:

@@ -14,6 +14,7 @@ from minrl import open_study
 from minrl.analysis.runs.source import open_sources
 from minrl.cli.status_tables import print_archive_status, print_sweep_status
 from minrl.core.files import write_checksummed_json
+from minrl.core.run_score import ACCURACY
 from minrl.dashboards.documents import build_document
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
@@ -105,7 +106,7 @@ def test_status_follows_compare_if_evaluations_differ(others: list[dict[str, flo
         scores = measure_variant_scores(rows)
         for variant, (accuracy, *_) in levels.items():
             assert scores[variant].mean == pytest.approx(accuracy)
-            assert (scores[variant].note == LATE_NOTE) == (accuracy < 0.4)
+            assert (scores[variant].note == LATE_NOTE.format(measure=ACCURACY)) == (accuracy < 0.4)
 
 
 def test_labels_name_the_last_weights_and_data_keep_their_descriptions(tmp_path: Path) -> None:

@@ -19,8 +19,8 @@ from mlflow import MlflowClient
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.installation import minrl_executable
+from minrl.core.run_score import ACCURACY
 from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialRecord
-from minrl.trainer.trial.display.progress import held_out_accuracy
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.memory import GIB
 from minrl.trainer.trial.preflight import longest_prompt_tokens
@@ -69,7 +69,7 @@ def test_a_run_shows_its_steps_and_leaves_a_policy_that_can_be_evaluated(
     assert done == f"done: {place}/policy"
     assert heading.split() == ["beginning", "end"]
     assert [line[:17].strip() for line in reached] == ["held-out curve", "entropy", "KL (k3)"]
-    held_out = [held_out_accuracy(line.metrics) for line in record.metric_lines()]
+    held_out = [ACCURACY.read(line.metrics) for line in record.metric_lines()]
     assert reached[0].split()[2:] == [f"{accuracy:.1%}" for accuracy in (held_out[0], held_out[-1])]
     assert score.startswith(f"late held-out accuracy {held_out[-1]:.1%} ")
     assert spent.endswith("evaluations included")

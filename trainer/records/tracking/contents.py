@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from minrl.core import keys
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json
-from minrl.core.run_score import CURVE_PREFIX, compute_late_accuracy, find_score_key, find_scored_weights
+from minrl.core.run_score import CURVE, Measure, choose_measure, compute_late_result, find_scored_weights
 from minrl.trainer.config.compose import flatten_config, flatten_config_dict
 from minrl.trainer.config.run_names import build_run_description
 from minrl.trainer.records.directory import (
@@ -66,30 +66,38 @@ class LoggedMetricValue(NamedTuple):
 
 
 class TrialScore(NamedTuple):
-    """A trial's held-out accuracy (`minrl.core.run_score`), from the metric `key`, and the weights that earned it."""
+    """A trial's result (`minrl.core.run_score`), from the metric `key`, and the weights that earned it."""
 
     key: str
     value: float
     step: int
     timestamp_ms: int
     weights: Path | None
+    measure: Measure
+
+    @property
+    def page_metrics(self) -> dict[str, float]:
+        """The result under its readable name, for MLflow's pages."""
+        return {self.measure.name: self.measure.to_mlflow_value(self.value)}
 
 
 def read_trial_score(record: TrialRecord) -> TrialScore | None:
     """The score of a finished trial; None without a held-out evaluation."""
     lines = read_all_metric_lines(record)
-    key = find_score_key({key for line in lines for key in line.metrics})
+    logged = {key for line in lines for key in line.metrics}
+    measure = choose_measure(logged)
+    key = measure.find_key(logged)
     if key is None:
         return None
     curve = {line.step: line.metrics[key] for line in lines if key in line.metrics}
     value: float | None = curve[max(curve)]
     last = lines[-1]
-    if key.startswith(CURVE_PREFIX):
+    if key.startswith(CURVE):
         config = record.config()
-        value = compute_late_accuracy(curve, last.step, last.step if config.program.command else config.trainer.steps)
+        value = compute_late_result(curve, last.step, last.step if config.program.command else config.trainer.steps)
     if value is None:
         return None
-    return TrialScore(key, value, last.step, last.timestamp_ms, find_scored_weights(record.path, key))
+    return TrialScore(key, value, last.step, last.timestamp_ms, find_scored_weights(record.path, key), measure)
 
 
 def read_final_status(record: TrialRecord) -> RunEnd | None:

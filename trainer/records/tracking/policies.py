@@ -87,7 +87,7 @@ def _link_metrics(
     last = read_all_metric_lines(record)[-1]
     metrics = {key: value for key, value in last.metrics.items() if key.startswith(section)}
     if score is not None and score.weights is not None:
-        metrics[keys.SCORE_PERCENT] = 100 * score.value
+        metrics |= score.page_metrics
     send_metric_values(client, run_id, list_metric_values([replace(last, metrics=metrics)]), model_id)
     client.log_outputs(run_id, [LoggedModelOutput(model_id, last.step)])
 

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING
 
 from minrl.core import keys
 from minrl.core.addresses import parse_sqlite_path
-from minrl.core.guessed_verdicts import rename_accuracy
 from minrl.trainer.config.run_names import append_final_problem_count
 from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialRecord
 from minrl.trainer.records.input_hashes import INPUTS_KEY
@@ -88,7 +87,7 @@ def _send_page_metrics(client: MlflowClient, run: Run, system: Sequence[MetricLi
     newest = {point.key: point.timestamp for point in run.data.to_proto().metrics}
     lines = list(system)
     if score is not None:
-        lines.append(MetricLine(score.step, score.timestamp_ms, {keys.SCORE_PERCENT: 100 * score.value}))
+        lines.append(MetricLine(score.step, score.timestamp_ms, score.page_metrics))
     unsent = [point for point in list_metric_values(lines) if point.timestamp_ms > newest.get(point.key, -1)]
     send_metric_values(client, run.info.run_id, unsent)
 
@@ -154,12 +153,12 @@ def _describe_run(
     """MLflow shows only the first four lines until the reader asks for more."""
     facts = []
     if score is not None:
-        name = rename_accuracy("Held-out accuracy", run.data.metrics)
-        facts.append(f"**{name}:** {100 * score.value:.1f}%, from `{score.key}`")
+        name = score.measure.name.capitalize()
+        facts.append(f"**{name}:** {score.measure.format(score.value)}, from `{score.key}`")
     scored_weights = score.weights if score is not None else None
     if (weights := scored_weights or record.path / "policy").is_dir():
         host = record.environment().get("host", "its machine")
-        label = "Weights with this accuracy" if scored_weights else "Last weights"
+        label = f"Weights with this {score.measure.word}" if score and scored_weights else "Last weights"
         facts.append(f"**{label}:** {escape_markup(f'{weights.resolve()} (trained on {host})')}")
     if source is not None:
         facts.append(f"**Source:** {escape_markup(_describe_source(source))}")

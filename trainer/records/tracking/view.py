@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 from minrl.core import keys
+from minrl.core.run_score import CURVE, Measure, choose_measure
 from minrl.core.values import format_axis_values
 from minrl.trainer.records.tracking.store import (
     check_store_reachable,
@@ -104,8 +105,9 @@ def _build_view_state(sweep: str, sweep_id: str, trials: Sequence[Run]) -> dict[
     conditions |= dict.fromkeys((keys.TAG_SUPERSEDED, keys.TAG_PLANNED), "IS NULL")
     # A window of 1440 x 900 has room for one row of three charts. These metrics cover all responses, so they mean the
     # same for every variant. The titles of held-out accuracies are too long for a third of that row.
-    main = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, _choose_kl_metric(trials))
-    charts = dict.fromkeys(main, _MAIN) | dict.fromkeys(_held_out_metrics(trials), _HELD_OUT)
+    measure = choose_measure(*(run.data.metrics for run in trials))
+    main = (measure.training_key, keys.ROLLOUT_ENTROPY, _choose_kl_metric(trials))
+    charts = dict.fromkeys(main, _MAIN) | dict.fromkeys(_held_out_metrics(trials, measure), _HELD_OUT)
     return {
         "searchFilter": " and ".join(f"tags.`{tag}` {condition}" for tag, condition in conditions.items()),
         "orderByKey": f"tags.`{keys.TAG_SEED}`",
@@ -119,20 +121,22 @@ def _build_view_state(sweep: str, sweep_id: str, trials: Sequence[Run]) -> dict[
         <= RUNS_PER_PAGE,  # it takes the charts' width, but has the button that loads more runs
         "selectedColumns": [
             f"tags.`{keys.TAG_SEED}`",
-            f"metrics.`{keys.SCORE_PERCENT}`",
+            f"metrics.`{measure.name}`",
             *(f"params.`{name}`" for name in _varying_params(trials)),
-            *(f"metrics.`{key}`" for key in main if key != keys.REWARD_ACCURACY),
+            *(f"metrics.`{key}`" for key in main if key != measure.training_key),
         ],
         "isAccordionReordered": True,  # otherwise sections are sorted by name
         "compareRunSections": [
             _build_section(_MAIN, "by variant", columns=3),
-            _build_section(_HELD_OUT, "held-out accuracy during training"),
+            _build_section(_HELD_OUT, f"{measure.name} during training"),
         ],
         "compareRunCharts": [_build_line_chart(key, section) for key, section in charts.items()],
     }
 
 
-def _held_out_metrics(trials: Sequence[Run]) -> list[str]:
+def _held_out_metrics(trials: Sequence[Run], measure: Measure) -> list[str]:
+    if not measure.is_share:
+        return [CURVE + measure.metric]
     k_values = sorted({int(run.data.params.get("evaluation.k", 0)) for run in trials} - {0})
     return [keys.val_key(keys.VAL_ALL, keys.average_at(k)) for k in k_values]
 

@@ -10,7 +10,8 @@ import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
+from enum import Enum
 from functools import lru_cache
 from pathlib import Path
 from statistics import fmean
@@ -19,13 +20,15 @@ from typing import Any
 from minrl.core import keys
 from minrl.core.errors import DamagedError
 from minrl.core.guessed_verdicts import GUESSED_WARNING, has_guessed_verdicts
+from minrl.trainer.algorithm.advantage import depends_on_verdicts
+from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.compose import flatten_config_dict
 from minrl.trainer.records.directory import CODE_WARNINGS, TrialRecord, TrialStatus
 
 Metrics = Mapping[str, float]
 
 WARNING_SHARE = 0.9  # share of responses that causes a warning
-MAJORITY_SHARE = 0.5  # share of responses that explains a constant reward
+MAJORITY_SHARE = 0.5  # share of responses that explains a constant reward; more cut-off ones cause a warning
 MIN_RESPONSES, MIN_GROUPS = 32, 20  # least samples for a share of responses, and for a reward that does not vary
 MIN_STEPS_IF_UNKNOWN = (
     3  # least steps if their samples are not known: of custom trainers, and of parts, which may abstain
@@ -55,9 +58,17 @@ def find_no_signal_warnings(steps: Sequence[Metrics], settings: Mapping[str, Any
     failure, constant = trial.ungradable_warning(), trial.constant_reward_warning()
     if constant is not None:
         return [failure or constant]  # all other problems follow from it
-    return [
-        line for line in (failure or trial.nothing_kept_warning(), *trial.constant_part_warnings()) if line is not None
-    ]
+    causes = [failure] if failure else [trial.cut_off_warning(), trial.nothing_kept_warning()]
+    return [line for line in (*causes, *trial.constant_part_warnings()) if line is not None]
+
+
+def uses_verdicts(settings: Mapping[str, Any]) -> bool:
+    """`depends_on_verdicts` for recorded settings with dotted names."""
+    values = {}
+    for setting in fields(AlgorithmConfig):
+        if (value := settings.get(f"algorithm.{setting.name}")) is not None:
+            values[setting.name] = type(setting.default)(value) if isinstance(setting.default, Enum) else value
+    return depends_on_verdicts(AlgorithmConfig(**values))
 
 
 def is_signal_metric(key: str) -> bool:
@@ -75,11 +86,14 @@ def may_lack_reward_signal(newest: Metrics) -> bool:
 
 
 def read_no_signal_warnings(record: TrialRecord, status: TrialStatus) -> tuple[str, ...]:
-    """`find_no_signal_warnings` for a trial's folder, and the warning about guessed verdicts.
+    """`find_no_signal_warnings` for a trial's folder, and a warning if its algorithm trains on guessed verdicts.
 
     A corrupted folder is reported elsewhere.
     """
-    guessed = (GUESSED_WARNING,) if has_guessed_verdicts(status.metrics) else ()
+    guessed: tuple[str, ...] = ()
+    with suppress(DamagedError, FileNotFoundError, ValueError):
+        if has_guessed_verdicts(status.metrics) and _read_uses_verdicts(record.path, status.started_at):
+            guessed = (GUESSED_WARNING,)
     if may_lack_reward_signal(status.metrics):
         with suppress(DamagedError, FileNotFoundError, ValueError):
             is_over = status.state.final or 0 < status.steps <= status.step
@@ -95,6 +109,11 @@ def read_custom_code_warnings(record: TrialRecord) -> list[str]:
 
 
 @lru_cache(maxsize=1024)  # live views ask every second
+def _read_uses_verdicts(path: Path, started_at: float) -> bool:
+    return uses_verdicts(flatten_config_dict(TrialRecord(path).read_config_dict()))
+
+
+@lru_cache(maxsize=1024)
 def _read_warnings_cached(path: Path, step: int, is_over: bool, updated_at: float) -> tuple[str, ...]:
     record = TrialRecord(path)
     steps = [line.metrics for line in record.metric_lines() if line.step <= step]
@@ -132,6 +151,13 @@ class _SignalDiagnosis:
         if not any(_mean_over_steps(steps, key) >= WARNING_SHARE for key in _FAILURE_KEYS):
             return None
         return self._describe_cause(steps, "(nearly) all", WARNING_SHARE)
+
+    def cut_off_warning(self) -> str | None:
+        """A warning if most responses are cut off. The others may still give a signal."""
+        steps = self._recent_steps(MIN_RESPONSES, self.settings.get("rollout.n", 1))
+        if _mean_over_steps(steps, _CUT_OFF) <= MAJORITY_SHARE:
+            return None
+        return self._describe_cause(steps, "most", MAJORITY_SHARE)
 
     def constant_reward_warning(self) -> str | None:
         steps = self._recent_steps(MIN_GROUPS)

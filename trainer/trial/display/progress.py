@@ -13,15 +13,13 @@ from rich.text import Text
 
 from minrl.core import keys, run_score
 from minrl.core.durations import format_clock
-from minrl.core.guessed_verdicts import GUESSED_HEADING, GUESSED_NAME, rename_accuracy
+from minrl.core.guessed_verdicts import MEAN_SCORE_NOTE
 from minrl.core.nonfatal import open_display, warn_on_error
-from minrl.core.run_score import format_percent, read_accuracy
+from minrl.core.run_score import Measure, choose_measure
 from minrl.trainer.records.directory import MetricLine, TrialStatus
 
-PERCENT_FORMAT = "%"
 STEP_COLUMNS = (  # heading, metric, format
     ("reward", keys.REWARD_MEAN, "+.3f"),
-    ("accuracy", keys.REWARD_ACCURACY, PERCENT_FORMAT),
     ("entropy", keys.ROLLOUT_ENTROPY, ".3f"),
     ("KL", keys.ROLLOUT_KL_K1, ".4f"),
     ("tokens/s", keys.PERF_TOKENS_PER_S, ",.0f"),
@@ -161,82 +159,99 @@ def format_step_line(status: TrialStatus, seconds_left: float | None) -> str:
     A missing metric is a dash. After the first evaluation, the line includes the newest one, ``held-out curve 39.8%``.
     Step 0 is only an evaluation, and shows its metrics. A step without any update is marked.
     """
-    accuracy = read_accuracy(status.metrics, run_score.CURVE_PREFIX)
-    columns = STEP_COLUMNS if status.step or accuracy is None else EVAL_COLUMNS
-    held_out = [] if accuracy is None else [f"{run_score.CURVE_NAME} {format_percent(accuracy)}"]
-    values = [f"{heading} {_format_metric(status.metrics, key, spec)}" for heading, key, spec in columns]
-    insert_at = 2 if columns is STEP_COLUMNS else 0
+    measure = choose_measure(status.metrics)
+    held_out = measure.format(measure.read(status.metrics, [run_score.CURVE]))
+    parts = [f"{run_score.CURVE_NAME} {held_out}"] if held_out else []
+    if status.step or not held_out:
+        reward, *others = _format_columns(status.metrics, STEP_COLUMNS)
+        training = measure.format(status.metrics.get(measure.training_key)) or "-"
+        parts = [reward, f"{measure.word} {training}", *parts, *others]
+    else:
+        parts += _format_columns(status.metrics, EVAL_COLUMNS)
     left = [] if seconds_left is None else [f"{format_clock(seconds_left)} left"]
-    parts = [*values[:insert_at], *held_out, *values[insert_at:], *_describe_skipped_updates(status.metrics), *left]
-    return rename_accuracy(
-        "  ".join([f"step {status.step}/{status.steps}", *parts]), status.metrics, f"{GUESSED_HEADING}:"
-    )
+    return "  ".join([f"step {status.step}/{status.steps}", *parts, *_describe_skipped_updates(status.metrics), *left])
 
 
-def held_out_accuracy(metrics: Mapping[str, float]) -> float | None:
-    """The accuracy of the final evaluation if there is one, and otherwise the newest point of the held-out curve."""
-    key = run_score.find_score_key(metrics)
-    return None if key is None else metrics[key]
+def _format_columns(metrics: Mapping[str, float], columns: Sequence[tuple[str, str, str]]) -> list[str]:
+    return [f"{heading} {_format_metric(metrics, key, spec)}" for heading, key, spec in columns]
 
 
-def extract_held_out_curve(lines: Sequence[MetricLine]) -> dict[int, float]:
-    """The accuracy of each evaluation during training, by step."""
-    accuracies = ((line.step, read_accuracy(line.metrics, run_score.CURVE_PREFIX)) for line in lines)
-    return {step: accuracy for step, accuracy in accuracies if accuracy is not None}
+def extract_held_out_curve(lines: Sequence[MetricLine], measure: Measure) -> dict[int, float]:
+    """The accuracy or the mean score of each evaluation during training, by step."""
+    values = ((line.step, measure.read(line.metrics, [run_score.CURVE])) for line in lines)
+    return {step: value for step, value in values if value is not None}
 
 
 def format_trial_summary(lines: Sequence[MetricLine], planned_steps: int | None = None) -> Iterator[str]:
-    """The metrics at a trial's beginning and end, its accuracy, and how long it took::
+    """The metrics at a trial's beginning and end, its result, and how long it took::
 
                      beginning     end
     held-out curve       31.2%   39.8%
     entropy              0.812   0.431
     KL (k3)                  0  0.0120
-    held-out accuracy 40.2% (averaged weights, 256 problems, 32 responses each)
+    held-out accuracy 40.2%, greedy 47.3%, pass@32 81.6% (averaged weights, 256 problems, 32 responses each)
     last weights in the same evaluation: 39.1%
-    base model in the same evaluation: 30.5%
+    base model in the same evaluation: 30.5%, greedy 41.0%, pass@32 80.9%
     in 0:42, evaluations included
 
-    planned_steps: of a trial that has ended. Without a final evaluation, its accuracy depends on them.
+    planned_steps: of a trial that has ended. Without a final evaluation, its result depends on them.
     """
+    newest = {key: value for line in lines for key, value in line.metrics.items()}
+    measure = choose_measure(newest)
     evaluated = [line.metrics for line in lines if any(key.startswith(run_score.CURVE_PREFIX) for key in line.metrics)]
     if evaluated:
         first, last = evaluated[0], evaluated[-1]
-        rows = [(run_score.CURVE_NAME, *(format_percent(held_out_accuracy(metrics)) for metrics in (first, last)))]
+        rows = [
+            (
+                run_score.CURVE_NAME,
+                *(measure.format(measure.read(metrics, [run_score.CURVE])) for metrics in (first, last)),
+            )
+        ]
         rows += [
             (heading, *(_format_metric(metrics, key, spec) for metrics in (first, last)))
             for heading, key, spec in EVAL_COLUMNS
         ]
         for heading, before, after in (("", "beginning", "end"), *rows):
             yield f"{heading:17}  {before:>9}  {after:>7}"
-    logged = {key for line in lines for key in line.metrics}
-    yield from (rename_accuracy(text, logged, f"{GUESSED_NAME}:") for text in _describe_score(lines, planned_steps))
+    if measure.find_key(newest, [run_score.AVERAGED, run_score.FINAL]):
+        yield from _describe_final_evaluation(newest, measure)
+    elif planned_steps is not None and evaluated:
+        late = run_score.compute_late_result(extract_held_out_curve(lines, measure), lines[-1].step, planned_steps)
+        if late is not None:
+            side = _describe_side_columns(newest, measure, run_score.CURVE, run_score.CURVE)
+            yield f"{measure.late_name} {measure.format(late)} (mean over the last quarter of the steps){side}"
+    if not measure.is_share:
+        yield MEAN_SCORE_NOTE
     phases = [keys.timing_key(phase) for phase in ("step", "evaluate", "final")]
     seconds = sum(line.metrics.get(phase, 0.0) for line in lines for phase in phases)
     yield f"in {format_clock(seconds)}, evaluations included"
 
 
-def _describe_score(lines: Sequence[MetricLine], planned_steps: int | None) -> Iterator[str]:
-    """The trial's held-out accuracy, and the other results of its final evaluation."""
-    newest = {key: value for line in lines for key, value in line.metrics.items()}
-    key = run_score.find_score_key(newest)
-    if key is None:
-        return
-    if key.startswith(run_score.CURVE_PREFIX):
-        if planned_steps is not None:
-            late = run_score.compute_late_accuracy(extract_held_out_curve(lines), lines[-1].step, planned_steps)
-            if late is not None:
-                yield f"{run_score.LATE_NAME} {format_percent(late)} (mean over the last quarter of the steps)"
-        return
-    is_averaged = key.startswith(run_score.AVERAGED_PREFIX)
+def _describe_final_evaluation(metrics: Mapping[str, float], measure: Measure) -> Iterator[str]:
+    """The trial's result, and the same numbers for its last weights and its base model."""
+    is_averaged = measure.find_key(metrics, [run_score.AVERAGED]) is not None
+    result = run_score.AVERAGED if is_averaged else run_score.FINAL
+
+    def format_value(evaluation: str) -> str:
+        return measure.format(measure.read(metrics, [evaluation]))
+
     weights = "averaged weights" if is_averaged else "last weights"
-    problems = newest[keys.final_key(keys.VAL_ALL, keys.PROBLEMS)]
-    size = f"{problems:.0f} problems, {key.rpartition('_')[2]} responses each"
-    yield f"{run_score.SCORE_NAME} {format_percent(newest[key])} ({weights}, {size})"
+    k = str(run_score.ACCURACY.find_key(metrics, [result])).rpartition("_")[2]
+    size = f"{metrics[run_score.FINAL + keys.PROBLEMS]:.0f} problems, {k} responses each"
+    side = _describe_side_columns(metrics, measure, result, result)
+    yield f"{measure.name} {format_value(result)}{side} ({weights}, {size})"
     if is_averaged:
-        yield f"last weights in the same evaluation: {format_percent(read_accuracy(newest, run_score.FINAL_PREFIX))}"
-    if (base := newest.get(keys.to_base_final_key(key))) is not None:
-        yield f"base model in the same evaluation: {format_percent(base)}"
+        yield f"last weights in the same evaluation: {format_value(run_score.FINAL)}"
+    if (base := metrics.get(keys.to_base_final_key(str(measure.find_key(metrics, [result]))))) is not None:
+        side = _describe_side_columns(metrics, measure, result, run_score.BASE)
+        yield f"base model in the same evaluation: {measure.format(base)}{side}"
+
+
+def _describe_side_columns(metrics: Mapping[str, float], measure: Measure, result: str, evaluation: str) -> str:
+    """``, greedy 47.3%, pass@32 81.6%`` for `evaluation`. result: the evaluation that gives the trial's result."""
+    columns = run_score.list_side_columns(measure, [(metrics, result)])
+    cells = {column.heading: column.format_mean([metrics], evaluation) for column in columns}
+    return "".join(f", {heading} {cell}" for heading, cell in cells.items() if cell)
 
 
 def _describe_skipped_updates(metrics: Mapping[str, float]) -> list[str]:
@@ -270,7 +285,7 @@ class EtaEstimator:
 def _format_metric(metrics: Mapping[str, float], key: str, spec: str) -> str:
     if key not in metrics:
         return "-"
-    return format_percent(metrics[key]) if spec == PERCENT_FORMAT else format_keeping_nonzero(metrics[key], spec)
+    return format_keeping_nonzero(metrics[key], spec)
 
 
 def format_keeping_nonzero(value: float, spec: str) -> str:

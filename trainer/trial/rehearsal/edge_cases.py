@@ -277,7 +277,8 @@ class EdgeCaseRunner:
             for index, text in enumerate([*texts, f"\\boxed{{{problem.answer}}}"]):
                 group.append(replace(self._make_rollout(problem, text), sample_index=index))
             groups.append(group)
-        reject_guessed_verdicts(self._components.grade_rollouts(groups, self._components.config.trainer.steps))
+        config = self._components.config
+        reject_guessed_verdicts(self._components.grade_rollouts(groups, config.trainer.steps), config.algorithm)
 
     def _make_rollout(self, problem: Problem, text: str) -> Rollout:
         """A response with this text. With turns or hooks, it is a real episode with this text in each turn."""

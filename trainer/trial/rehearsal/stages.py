@@ -25,6 +25,7 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError, DivergedError, MachineError
 from minrl.core.guessed_verdicts import GUESSED_WARNING, has_guessed_verdicts
 from minrl.core.values import join_truncated
+from minrl.trainer.algorithm.advantage import depends_on_verdicts
 from minrl.trainer.config import is_pretrained
 from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.device import runs_on_gpu
@@ -184,7 +185,8 @@ class _RehearsalTrial(TrialCallback):
             if status.step == 0 and (report := TrialRecord(self._job.trial_path).read_reward_report()):
                 self._events.send("rewards", report)
             if status.step >= step:
-                if has_guessed_verdicts(status.metrics):  # of an evaluation
+                # An evaluation may have shown it.
+                if has_guessed_verdicts(status.metrics) and depends_on_verdicts(self._job.config.algorithm):
                     raise ConfigError(GUESSED_WARNING)
                 return
 
@@ -217,7 +219,7 @@ class _RehearsalTrial(TrialCallback):
         )
 
     def _on_groups(self, groups: list[Group]) -> list[Group]:
-        reject_guessed_verdicts(groups)
+        reject_guessed_verdicts(groups, self._job.config.algorithm)
         self.called_tools |= list_called_tools(groups)
         return force_mixed_verdicts(groups) if self._is_small else groups
 
