@@ -21,6 +21,7 @@ class NoteKind(StrEnum):
     problems = auto()  # a few problems that only some runs have
     no_interval = auto()  # why two single runs have no interval over problems
     assumed = auto()  # how minrl has read a setting whose name has several meanings
+    replaced_rewards = auto()  # a reward function's scores replaced a method's own rewards, as up to minrl 0.7
     guessed_verdicts = auto()  # it is unknown which scores of a reward are right answers
     other_data = auto()  # a variant trains on more or other data
     fork = auto()  # a variant continues another one

@@ -66,11 +66,7 @@ KEY_PATTERNS = (
     keys.base_final_key(keys.VAL_ALL, keys.PROBLEMS),
     keys.RESPONSE_LENGTH_MEAN,
     keys.REWARD_SCORE,
-    *(
-        evaluation + metric
-        for evaluation in (*run_score.RESULT_EVALUATIONS, run_score.BASE)
-        for metric in (keys.SCORE, keys.GREEDY_ACCURACY, keys.GREEDY_SCORE)
-    ),
+    *(evaluation + keys.SCORE for evaluation in (*run_score.RESULT_EVALUATIONS, run_score.BASE)),
 )
 
 
