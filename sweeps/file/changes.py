@@ -143,10 +143,9 @@ def _adapt_to_scale(spec: SweepSpec, original_scale: str, settings: Sequence[str
     config = compose([f"scale={spec.scale}"])
     scale_overrides = [override for override in spec.overrides if override.lstrip("+~").startswith(SCALE_SECTIONS)]
     scale_overrides = [override for override in scale_overrides if override_key(override) not in SCALE_INDEPENDENT_KEYS]
-    if scale_overrides:
-        notes.append(
-            f"left out settings that were chosen for another scale: {', '.join(map(override_key, scale_overrides))}"
-        )
+    user_keys = set(map(override_key, settings))
+    if left_out := [key for key in map(override_key, scale_overrides) if key not in user_keys]:
+        notes.append(f"left out settings that were chosen for another scale: {', '.join(left_out)}")
     overrides = [override for override in spec.overrides if override not in scale_overrides]
     if config.model.path is not None and BASE_MODEL_PER_SEED in overrides:
         overrides.remove(BASE_MODEL_PER_SEED)

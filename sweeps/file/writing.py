@@ -27,23 +27,44 @@ KEY_COMMENTS = {
     "command": "The command of one trial. See docs/reference/custom_trainers.md (`minrl init docs`).",
 }
 _TOP_LEVEL_KEY = re.compile(r"([a-z_]+):")
+_INLINE_OVERRIDES = re.compile(r"^overrides: \[.*\](?P<comment>.*)", re.MULTILINE)
+_OVERRIDE_WIDTH = 32  # characters before the comment of an override
 
 
-def format_commented_sweep(original: SweepSpec, spec: SweepSpec, notes: Sequence[str]) -> str:
-    """The file of a built-in sweep, with the values of `spec`. Parts that are unchanged keep their own comments."""
+def format_commented_sweep(
+    original: SweepSpec, spec: SweepSpec, notes: Sequence[str], override_comments: Sequence[str] = ()
+) -> str:
+    """The file of a built-in sweep, with the values of `spec`. Parts that are unchanged keep their own comments.
+
+    `override_comments` follow the last override.
+    """
     heading, blocks = _split_yaml_blocks(Path(original.source).read_text())
     if spec.scale != original.scale:  # the rest of the comment describes the runs at that scale
         heading = _format_comment(original.about)
     for key, value in _find_changed_keys(original, spec).items():
         blocks[key] = "" if value is None else _format_yaml_block(key, value)
-    if spec.program is None and not spec.overrides:
-        blocks["overrides"] = "overrides: []\n"
+    if spec.program is None:
+        blocks["overrides"] = _format_overrides_as_lines(blocks.get("overrides", ""), spec.overrides)
+        blocks["overrides"] += "".join(f"  # {comment}\n" for comment in override_comments)
     leading_keys = [key for key in ("name", "scale", "overrides") if key in blocks]
     parts = [heading + "".join(_format_comment(f"Note: {note}.") for note in notes)]
     for key in dict.fromkeys([*leading_keys, *blocks]):
         if blocks[key]:
             parts.append(_format_comment(KEY_COMMENTS.get(key, "")) + blocks[key])
     return "\n".join(parts)
+
+
+def format_inactive_override(override: str, meaning: str) -> str:
+    """The text of a comment that is a line of `overrides` without its ``#``."""
+    return f"- {_format_inline_yaml(override):<{_OVERRIDE_WIDTH}}  # {meaning}"
+
+
+def _format_overrides_as_lines(block: str, overrides: Sequence[str]) -> str:
+    """The block `overrides` with a line for each override, so that a user can add lines. Comments are kept."""
+    if match := _INLINE_OVERRIDES.search(block):
+        key, _, lines = _format_yaml_block("overrides", overrides).partition("\n")
+        return f"{block[: match.start()]}{key}{match['comment']}\n{lines}"
+    return f"{block.rstrip() or 'overrides:'}\n"
 
 
 def write_new_sweep_file(file: Path, text: str, original: SweepSpec) -> list[Path]:

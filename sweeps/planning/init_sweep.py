@@ -20,6 +20,7 @@ from minrl.sweeps.file.writing import format_commented_sweep, write_new_sweep_fi
 from minrl.sweeps.planning.estimate.needs import print_warning
 from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, forecast_sweep_totals
 from minrl.sweeps.planning.gpu_settings import add_recommended_gpu_settings
+from minrl.sweeps.planning.main_settings import adapt_to_dataset, describe_main_settings
 from minrl.sweeps.planning.seed_budget import fit_seeds_to_budget
 from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials
 from minrl.trainer.config.preset_files import PRESETS_DIR, list_presets
@@ -58,13 +59,16 @@ def init_sweep_file(
     spec, notes = apply_sweep_changes(original, changes)
     spec = replace(spec, name=parse_sweep_name(file.stem))
     try:
+        spec, dataset_notes = adapt_to_dataset(spec)
+        notes += dataset_notes
         spec = add_recommended_gpu_settings(spec)
         if gpu_hours is not None:
             spec = fit_seeds_to_budget(spec, gpu_hours)
         trials = expand_to_trials(spec, missing=[])
     except ConfigError as error:
         raise ConfigError(str(error).replace(spec.source, f"{name} at scale {spec.scale}")) from error
-    written_files = write_new_sweep_file(file, format_commented_sweep(original, spec, notes), original)
+    text = format_commented_sweep(original, spec, notes, describe_main_settings(spec, trials))
+    written_files = write_new_sweep_file(file, text, original)
     counts = (
         f"{pluralize(len(spec.variants), 'variant')}, {pluralize(len(spec.seeds), 'seed')}, "
         f"{pluralize(len(trials), 'trial')}"
@@ -96,8 +100,9 @@ def _write_pilot_file(original: SweepSpec, spec: SweepSpec, file: Path, console:
         print_warning(f"{pilot_file} exists already, and is kept: check that it has the settings of {file}", console)
         return pilot_file
     note = f"this is the pilot of {file.name}, on other seeds. Keep the settings of both files the same"
-    write_new_sweep_file(pilot_file, format_commented_sweep(original, pilot, [note]), original)
     trials = expand_to_trials(pilot, missing=[])
+    text = format_commented_sweep(original, pilot, [note], describe_main_settings(pilot, trials))
+    write_new_sweep_file(pilot_file, text, original)
     console.print(f"\nwrote {pilot_file}: {len(trials)} trials that show whether the model learns", soft_wrap=True)
     with warn_on_error("the cost estimate"):
         if (totals := forecast_sweep_totals(trials)).seconds is not None:

@@ -8,7 +8,11 @@ import minrl as library
 from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
 from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps, load_spec
 from minrl.sweeps.file.writing import format_commented_sweep, write_new_sweep_file
-from minrl.sweeps.planning.trials import read_plan
+from minrl.sweeps.planning.main_settings import MAIN_SETTINGS, adapt_to_dataset, describe_main_settings
+from minrl.sweeps.planning.trials import expand_to_trials, read_plan
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.preset_files import list_presets
+from minrl.trainer.config.response_length import describe_short_responses
 
 
 @pytest.fixture(autouse=True)
@@ -91,3 +95,64 @@ def test_a_sweep_that_the_command_line_has_changed_can_be_named_later(minrl, wri
     plan = read_plan(recorded_here / "small")
     assert [(it["variant"], it["seed"], it["steps"]) for it in plan["trials"]] == [("raft", 4, 2), ("raft", 5, 2)]
     assert "0 to run" in minrl("sweep", plan["file"], "--dry-run")[1]
+
+
+def test_a_setting_of_the_command_line_is_not_reported_as_left_out():
+    changes = SweepChanges(scale="smollm2_135m", settings=("trainer.steps=3",))
+    spec, [note] = apply_sweep_changes(load_spec(find_sweep_file("demo")), changes)
+    assert spec.overrides == ("trainer.steps=3",)
+    assert "optim.lr" in note
+    assert "trainer.steps" not in note
+
+
+@pytest.mark.parametrize(
+    ("name", "scale"), [*(("demo", scale) for scale in list_presets("scale")), ("lora", None), ("group_size", None)]
+)
+def test_the_file_shows_the_main_settings_with_their_true_values(name, scale, tmp_path):
+    original = load_spec(find_sweep_file(name))
+    spec, notes = apply_sweep_changes(original, SweepChanges(scale=scale, seeds="0"))
+    trials = expand_to_trials(spec, missing=[])
+    text = format_commented_sweep(original, spec, notes, describe_main_settings(spec, trials))
+    assert [key for key in MAIN_SETTINGS if key not in text] in ([], ["model.path"])
+    assert "model.path" in text or "toy" in text
+    file = tmp_path / "mine.yaml"
+    file.write_text(text)
+    assert load_spec(file).overrides == spec.overrides
+    file.write_text(text.replace("  # - ", "  - "))
+    activated = load_spec(file)
+    assert len(activated.overrides) > len(spec.overrides)
+    assert [trial.config for trial in expand_to_trials(activated, missing=[])] == [trial.config for trial in trials]
+
+
+@pytest.mark.parametrize(
+    ("settings", "length"),
+    [
+        (["scale=smollm2_135m", "task.params.train=mine.jsonl"], 512),
+        (["scale=smollm2_135m", "task=gsm8k"], 512),
+        (["model=smollm2_135m", "task=gsm8k"], 512),
+        (["scale=smollm2_135m", "task=gsm8k", "rollout.max_response_length=32"], 32),
+        (["scale=smollm2_135m"], 32),
+        (["scale=one_gpu", "task=gsm8k"], 1024),
+    ],
+)
+def test_a_dataset_does_not_get_the_length_of_generated_problems(settings, length):
+    spec, _ = apply_sweep_changes(load_spec(find_sweep_file("clipping")), SweepChanges(settings=tuple(settings)))
+    spec, notes = adapt_to_dataset(spec)
+    assert compose([f"scale={spec.scale}", *spec.overrides]).rollout.max_response_length == length
+    assert any("max_response_length" in note for note in notes) == (length == 512)
+
+
+@pytest.mark.parametrize(
+    ("settings", "problems"),
+    [(["task=gsm8k"], 48), (["task=gsm8k", "evaluation.final_problems=null"], None), ([], None)],
+)
+def test_a_cpu_does_not_evaluate_a_whole_dataset(settings, problems):
+    spec, _ = apply_sweep_changes(load_spec(find_sweep_file("real_model")), SweepChanges(settings=tuple(settings)))
+    spec, _ = adapt_to_dataset(spec)
+    assert compose([f"scale={spec.scale}", *spec.overrides]).evaluation.final_problems == problems
+
+
+def test_the_length_of_generated_problems_gets_a_warning_with_a_dataset():
+    assert "rollout.max_response_length" in describe_short_responses(compose(["scale=smollm2_135m", "task=gsm8k"]))
+    assert not describe_short_responses(compose(["scale=smollm2_135m", "task=gsm8k", "rollout.max_response_length=64"]))
+    assert not describe_short_responses(compose(["scale=smollm2_135m"]))
