@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from math import exp, isnan
 
 from minrl.analysis.claims import outlook
 from minrl.analysis.claims.catalogue import HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
-from minrl.analysis.claims.gain import format_share, list_share_sentences
+from minrl.analysis.claims.gain import describe_share, describe_whole_of_share, format_share
 from minrl.analysis.claims.outlook import format_claim_ids, format_in_unit
 from minrl.analysis.claims.sentences import (
     describe_confirmation,
@@ -27,7 +28,6 @@ from minrl.analysis.compare.request import format_log_ratio
 from minrl.analysis.compare.run_usage import drop_pending_runs, join_with_conjunction, summarize_issues_by_variant
 from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE
 from minrl.analysis.runs.replicates import format_seed_ranges
-from minrl.core.guessed_verdicts import rename_accuracy
 from minrl.core.values import pluralize
 
 YES, NO, UNCLEAR = "yes", "no", "unclear"
@@ -63,16 +63,15 @@ def summarize_verdicts(verdicts: Sequence[ClaimVerdict]) -> str:
     if are_toy_models(kind for verdict in rows for kind in verdict.kinds):
         runs += " on the toy task"
     has_points = any(verdict.deciding.request.measured.unit == SHARE for verdict in rows)
-    measure = rename_accuracy("accuracy", rows[0].deciding.request.guessed_keys)
     if all(verdict.has_few_units for verdict in rows):
         verb = "is" if counts == [1] else "are"
-        legend = f" ({measure} in points)" if has_points else ""
+        legend = " (accuracy in points)" if has_points else ""
         return f"{runs} {verb} too few to test a claim{legend}."
     decided = sum(format_yes_no_unclear(verdict) != UNCLEAR for verdict in rows)
     # An interval may then suggest a verdict that the claim does not have.
     is_stricter = any(verdict.is_open and verdict.deciding.status is not ClaimStatus.undecided for verdict in rows)
     correction_text = ", after correction for related claims" if is_stricter else ""
-    legend = f"{measure} in points, {PLUS_MINUS} 95%" if has_points else f"{PLUS_MINUS} 95%"
+    legend = f"accuracy in points, {PLUS_MINUS} 95%" if has_points else f"{PLUS_MINUS} 95%"
     return f"{runs} decide {decided} of {pluralize(len(rows), 'claim')}{correction_text} ({legend})."
 
 
@@ -131,15 +130,19 @@ def _iter_verdict_caveats(verdict: ClaimVerdict) -> Iterator[str]:
     if verdict.status is ClaimStatus.not_tested:
         yield from (f"not tested, because {reason}." for reason in _list_failed_conditions(verdict))
         return
-    yield from list_share_sentences(verdict)
+    yield from _describe_shares(verdict)
     if verdict.note:
         yield verdict.note
-    settled_runs = [drop_pending_runs(finding.pairs.accounts) for finding in verdict.findings]
+    # The sentence on the gain has reported the runs of the control.
+    control = {role for finding in verdict.gain[1:] for role in finding.request.against}
+    findings = [finding for finding in verdict.findings if control.isdisjoint(finding.request.against)]
+    settled_runs = [drop_pending_runs(finding.pairs.accounts) for finding in findings]
     if marks := dict.fromkeys(mark for runs in settled_runs for mark in summarize_issues_by_variant(runs)):
         yield f"{'; '.join(marks)}."
     if verdict.doubt is not None:
         yield f"{describe_doubt(verdict)}."
-    yield from (*note_welch_and_collapses(verdict, format_finding_effect), *note_skewed_differences(verdict))
+    yield from note_welch_and_collapses(replace(verdict, findings=tuple(findings)), format_finding_effect)
+    yield from note_skewed_differences(verdict)
     notes = exclude_note_kinds((note for finding in verdict.findings for note in finding.pairs.notes), *RUN_NOTE_KINDS)
     yield from (f"{line}." for line in (*notes, describe_early_end_effect(verdict)) if line)
     if verdict.deciding.bases_differ is not None:
@@ -154,6 +157,19 @@ def _iter_verdict_caveats(verdict: ClaimVerdict) -> Iterator[str]:
     for axis, statuses in verdict.by_value.items():
         if len(set(statuses.values())) > 1:
             yield f"the verdict depends on {axis}; the claim holds at {format_supported_count(statuses)} values."
+
+
+def _describe_shares(verdict: ClaimVerdict) -> Iterator[str]:
+    """Sentences on the claim's shares, without what its row and the sentence on the gain show."""
+    gains = [(gain.request.endpoint, *gain.request.of, *gain.request.against) for gain in verdict.gain]
+    for finding in verdict.findings:
+        if finding.share is None:
+            continue
+        is_in_row = finding is verdict.deciding and finding.share.whole.has_enough_units
+        if not is_in_row or isnan(finding.share.value):
+            yield f"{describe_share(finding)}."
+        elif (finding.request.endpoint, *finding.request.against) not in gains:
+            yield f"the share is of {describe_whole_of_share(finding)}."
 
 
 def _list_failed_conditions(verdict: ClaimVerdict) -> list[str]:
@@ -199,6 +215,8 @@ def suggest_study_next_step(verdicts: Sequence[ClaimVerdict]) -> tuple[str, list
     )
     if plan.seeds is None or len(plan.claims) > 1:
         forecast_text += f" for claim {verdict.claim.id}"
+    if plan.test.measured.words != verdict.deciding.request.measured.words:  # its row shows another measure
+        forecast_text += f" ({plan.test.measured.words})"
     if verdict.confirms:
         return "report the intervals. Another confirmation would raise the error rate.", []
     if plan.seeds is None:

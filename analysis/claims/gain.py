@@ -52,17 +52,28 @@ def list_share_sentences(verdict: ClaimVerdict) -> list[str]:
     return [f"{describe_share(finding)}." for finding in verdict.findings if finding.share is not None]
 
 
+def describe_whole_of_share(finding: ClaimFinding) -> str:
+    """The lead of which a share is taken: ``GRPO's lead over Reinforce (+1.7 ± 1.4 points at step 24)``."""
+    leader, baseline = finding.request.against
+    return f"{leader}'s lead over {_name_baseline(baseline)} ({_format_whole(finding)})"
+
+
 def describe_share(finding: ClaimFinding) -> str:
     """The share with its interval and its step, or that there is no lead to take a share of."""
     test, share = finding.request, finding.share
     assert share is not None
     leader, baseline = test.against[0], _name_baseline(test.against[1])
-    whole = f"{_format_estimate(share.whole, test.measured.unit)}{_format_step(finding)}"
+    whole = _format_whole(finding)
     if not share.whole.has_enough_units:
         return f"{leader} minus {baseline} is {whole}, from too few runs for a share"
     if math.isnan(share.value):
         return f"{leader} is not shown to lead {baseline} ({whole}), so there is no lead to explain"
-    return f"{test.of[0]} reaches {format_share(finding)} of {leader}'s lead over {baseline} ({whole})"
+    return f"{test.of[0]} reaches {format_share(finding)} of {describe_whole_of_share(finding)}"
+
+
+def _format_whole(finding: ClaimFinding) -> str:
+    assert finding.share is not None
+    return f"{_format_estimate(finding.share.whole, finding.request.measured.unit)}{_format_step(finding)}"
 
 
 def format_share(finding: ClaimFinding) -> str:

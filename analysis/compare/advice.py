@@ -111,11 +111,12 @@ def _format_repeat_count(number: int) -> str:
 
 
 def choose_most_urgent_step(comparisons: Comparisons, ranked: Sequence[AdjustedDifference]) -> NextStep | None:
-    """The most urgent kind of step, for the variant with the largest gain."""
+    """The most urgent kind of step, for the variant with the largest gain. A control only needs to finish."""
     steps = []
     for result in ranked:
         difference = result.difference
-        if step := suggest_next_step(result, comparisons.seconds_per_seed(*difference.sides[0], *difference.sides[1])):
+        step = suggest_next_step(result, comparisons.seconds_per_seed(*difference.sides[0], *difference.sides[1]))
+        if step and (not result.is_control or step.action is NextStepKind.finish):
             gain = np.nan_to_num(difference.effect) * (difference.direction or 1)
             steps.append(((list(NextStepKind).index(step.action), -gain), step))
     return min(steps, key=lambda candidate: candidate[0])[1] if steps else None

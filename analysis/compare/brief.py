@@ -15,19 +15,21 @@ from minrl.analysis.compare.dependence import format_equal_token_caveat, rank_co
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, describe_endpoint, format_ratio_and_interval
 from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.compare.notes import RUN_NOTE_KINDS, ComparisonNote, NoteKind, exclude_note_kinds
+from minrl.analysis.compare.other_measures import TRAINING_HEADINGS, format_other_measures
 from minrl.analysis.compare.percentage_points import format_in_points, get_display_unit, percentage_point_size
-from minrl.analysis.compare.ranking import AdjustedDifference, are_single_runs
+from minrl.analysis.compare.ranking import AdjustedDifference, are_single_runs, exclude_controls
 from minrl.analysis.compare.run_usage import join_with_conjunction
-from minrl.analysis.measures.endpoints import AVERAGED_PREFIX, KL_TO_BASE, METRIC_PREFIX
+from minrl.analysis.measures.endpoints import METRIC_PREFIX
+from minrl.analysis.measures.headlines import is_higher_better
 from minrl.analysis.measures.statuses import CompletionStatus
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import drafts
 from minrl.analysis.statistics.means import MIN_UNITS
-from minrl.core.guessed_verdicts import rename_accuracy
+from minrl.core import run_score
 from minrl.core.text_table import align_columns
 from minrl.core.values import join_truncated, pluralize
 
-AVERAGED_WEIGHTS_NOTE = "Held-out accuracy is measured on weights averaged over the late steps, to lower the noise."
+AVERAGED_WEIGHTS_NOTE = "is measured on weights averaged over the late steps, to lower the noise."
 _MAX_NAMED = 3  # variants in the answer
 _MAX_ROWS, _MAX_DRAFT_ROWS = 20, 8  # rows of the table, and of a draft's table
 _DIRECTIONS = (("higher", True), ("lower", False))
@@ -38,6 +40,7 @@ class Brief:
     """answer: one sentence. table: the lines of all tables. caveats: only those that these runs cause.
 
     parts: the lines of the ablation table, if the study changes one part at a time.
+    other_measures: the lines of the table with greedy accuracy, pass@k, entropy and KL.
     """
 
     answer: str
@@ -45,12 +48,14 @@ class Brief:
     caveats: Sequence[str]
     next_step: str | None
     parts: Sequence[str] = ()
+    other_measures: Sequence[str] = ()
 
     @property
     def body(self) -> list[str]:
         """The lines between the answer and the next step."""
         parts = [line for line in self.parts if line not in self.caveats]
-        return [*self.table, *(["", *parts] if parts else []), "", *self.caveats]
+        tables = [line for table in (self.table, self.other_measures, parts) if table for line in (*table, "")]
+        return [*tables, *self.caveats]
 
     def __repr__(self) -> str:
         lines = [self.answer, "", *self.body]
@@ -60,7 +65,9 @@ class Brief:
 
 
 def build_brief(comparisons: Comparisons, columns: Sequence[EndpointColumn], are_named: bool = False) -> Brief:
-    """Summarises the table `columns`. Headlines get a table, and significant differences elsewhere get one line.
+    """Summarises the table `columns`. Each headline gets a table, and the usual other measures share one.
+
+    Significant differences in further metrics get one line.
 
     are_named: the user has chosen the columns, so each gets a table.
     """
@@ -82,19 +89,22 @@ def build_brief(comparisons: Comparisons, columns: Sequence[EndpointColumn], are
     )
     caveats = list(_list_caveats(main, stated_reason))
     caveats += [line for column in requested_columns for line in _list_extra_caveats(column, stated_reason, caveats)]
+    others = [column for column in columns if column not in shown]
+    other_measures = format_other_measures(comparisons, main[0], _select_shown_rows(main[0]), others)
     remarks = [
         *caveats,
         token_caveat,
         _explain_missing_token_test(comparisons, main[0]),
-        _summarize_other_metrics([column for column in columns if column not in shown]),
+        _summarize_other_metrics([column for column in others if column.endpoint not in TRAINING_HEADINGS], main[0]),
     ]
-    if any(column.definition.key == AVERAGED_PREFIX for column in shown):
-        remarks.append(rename_accuracy(AVERAGED_WEIGHTS_NOTE, comparisons.runs.all_keys))
+    if any(column.definition.key == run_score.AVERAGED + comparisons.measure.metric for column in shown):
+        remarks.append(f"{comparisons.measure.name.capitalize()} {AVERAGED_WEIGHTS_NOTE}")
     step = choose_most_urgent_step(comparisons, ranked)
     table = [line for column in shown for line in ("", *_format_table(column))][1:]
     ablation = measure_ablation(comparisons, main[0])
     parts = ablation.lines if ablation and ablation.is_systematic else ()
-    return Brief(answer, table, list(dict.fromkeys(filter(None, remarks))), step.text if step else None, parts)
+    distinct_remarks = list(dict.fromkeys(filter(None, remarks)))
+    return Brief(answer, table, distinct_remarks, step.text if step else None, parts, other_measures)
 
 
 def _build_draft_brief(comparisons: Comparisons, columns: Sequence[EndpointColumn]) -> Brief:
@@ -127,12 +137,13 @@ def _format_draft_table(column: EndpointColumn) -> list[str]:
 
 def _find_deciding_column(main: Sequence[EndpointColumn]) -> EndpointColumn:
     """The first main result with a clear difference, or else the first."""
-    return next((column for column in main if any(result.is_clear for result in column.ranked)), main[0])
+    decided = (column for column in main if any(result.is_clear for result in exclude_controls(column.ranked)))
+    return next(decided, main[0])
 
 
 def _find_blocked_comparison(column: EndpointColumn) -> PairedDifference | None:
     """If no variant can be compared, the difference whose reason the answer states."""
-    differences = [result.difference for result in column.ranked]
+    differences = [result.difference for result in exclude_controls(column.ranked)]
     if any(difference.n and not difference.failure for difference in differences):
         return None
     return next((difference for difference in differences if difference.failure), differences[0])
@@ -141,7 +152,7 @@ def _find_blocked_comparison(column: EndpointColumn) -> PairedDifference | None:
 def _summarize_main_result(main: Sequence[EndpointColumn]) -> str:
     """One sentence. If there are several main results, it is about the first with a clear difference."""
     column = _find_deciding_column(main)
-    ranked = column.ranked
+    ranked = exclude_controls(column.ranked)
     endpoint_suffix = f" in {ranked[0].difference.label}" if len(main) > 1 else ""
     compared = [result.difference for result in ranked if result.difference.n and not result.difference.failure]
     if (first := _find_blocked_comparison(column)) is not None:
@@ -242,9 +253,7 @@ def _format_table(column: EndpointColumn) -> list[str]:
         and first.ratio is not None
     )
     title = _format_title(column, first, is_ratio)
-    shown = column.ranked
-    if len(shown) > _MAX_ROWS + 1:
-        shown = [*shown[: _MAX_ROWS // 2], *shown[-_MAX_ROWS // 2 :]]
+    shown = _select_shown_rows(column)
     rows = [
         [
             _format_side_name(result.difference, 0),
@@ -256,6 +265,13 @@ def _format_table(column: EndpointColumn) -> list[str]:
     if len(shown) < len(column.ranked):
         rows.insert(_MAX_ROWS // 2, [f"({len(column.ranked) - _MAX_ROWS} more)", "", "", ""])
     return [title, *align_columns(rows, "lrll")]
+
+
+def _select_shown_rows(column: EndpointColumn) -> Sequence[AdjustedDifference]:
+    """All rows, or those at both ends of a long table."""
+    if len(column.ranked) <= _MAX_ROWS + 1:
+        return column.ranked
+    return [*column.ranked[: _MAX_ROWS // 2], *column.ranked[-_MAX_ROWS // 2 :]]
 
 
 def _format_title(column: EndpointColumn, first: PairedDifference, is_ratio: bool) -> str:
@@ -320,9 +336,8 @@ def _format_row_remark(ranked: AdjustedDifference, column: EndpointColumn) -> st
         verdict = ""
     has_other_endpoint = difference.n and describe_endpoint(difference) != column.words
     cost = str(difference.cost) if difference.cost and difference.cost.is_large else ""
-    return "; ".join(
-        filter(None, (verdict, cost, difference.mark, f"in {difference.label}" if has_other_endpoint else ""))
-    )
+    endpoint = f"in {difference.label}" if has_other_endpoint else ""
+    return "; ".join(filter(None, (verdict, "control" if ranked.is_control else "", cost, difference.mark, endpoint)))
 
 
 # --- caveats ----------------------------------------------------------------------------------------------------------
@@ -343,15 +358,16 @@ def _list_caveats(main: Sequence[EndpointColumn], stated_reason: str | None) -> 
     for difference in differences:
         if difference.untested not in (None, stated_reason):
             yield f"{_format_side_name(difference, 0)} is not compared, because {difference.untested}."
-    for difference in (
-        result.difference for result in main[0].ranked if result.difference.without_collapsed is not None
-    ):
-        yield _describe_collapses(difference)
+    for result in exclude_controls(main[0].ranked):
+        if result.difference.without_collapsed is not None:
+            yield _describe_without_collapsed(result.difference)
+    controls = {result.difference.of for result in main[0].ranked if result.is_control}
     rows_by_note: dict[ComparisonNote, dict[str, None]] = {}
     for difference in differences:
         if difference.n:
             for note in exclude_note_kinds(difference.notes, NoteKind.not_tested, NoteKind.cost):  # rows show the cost
-                rows_by_note.setdefault(note, {})[difference.of] = None
+                if note.kind is not NoteKind.collapsed or not controls.issuperset(note.variants):  # its row counts them
+                    rows_by_note.setdefault(note, {})[difference.of] = None
     for note, rows in rows_by_note.items():
         names_its_variants = note.kind in RUN_NOTE_KINDS or not note.label
         if names_its_variants or len(rows) == len({difference.of for difference in differences}):
@@ -382,38 +398,29 @@ def _list_extra_caveats(column: EndpointColumn, stated_reason: str | None, main_
     return [f"{words}: {line}" for line in _list_caveats([column], stated_reason) if line not in main_caveats]
 
 
-def _describe_collapses(difference: PairedDifference) -> str:
-    """A sentence on how many runs collapsed, and on the difference without them."""
+def _describe_without_collapsed(difference: PairedDifference) -> str:
     rest = difference.without_collapsed
     assert rest is not None
-    counts = [
-        f"{name}: {count}"
-        for side in difference.sides
-        for name in side
-        if (count := run_usage.format_collapse_count(difference.accounts, name))
-    ]
     size = " ".join(filter(None, _format_effect_and_interval(rest, rest.ratio is not None)))
-    name = _format_side_name(difference, 0)
-    return f"Without collapsed runs ({'; '.join(counts)}), {name} has {size}. The table has the mean of all."
+    return f"Without collapsed runs, {_format_side_name(difference, 0)} has {size}. The table has the mean of all."
 
 
-def _summarize_other_metrics(columns: Sequence[EndpointColumn]) -> str | None:
-    """The other metrics in which variants clearly differ."""
+def _summarize_other_metrics(columns: Sequence[EndpointColumn], main: EndpointColumn) -> str | None:
+    """The other metrics in which variants clearly differ. A score that only repeats the main verdict is left out."""
+    main_verdicts = {result.difference.of: result.verdict for result in main.ranked}
     parts = []
     for column in columns:
-        clear = [result for result in column.ranked if result.is_clear and result.difference.budget is XAxis.step]
-        sides = {
-            word: [result.difference for result in clear if (result.difference.effect > 0) == is_higher]
-            for word, is_higher in _DIRECTIONS
-        }
-        if phrases := [
-            word + _format_variants_suffix(side, len(column.ranked)) for word, side in sides.items() if side
-        ]:
-            name = "KL" if column.definition.subject == KL_TO_BASE else column.definition.curve_words
-            parts.append(f"{name} is {join_with_conjunction(phrases)}")
+        clear = [
+            result.difference
+            for result in exclude_controls(column.ranked)
+            if result.is_clear
+            and result.difference.budget is XAxis.step
+            and not (is_higher_better(column.definition) and result.verdict == main_verdicts[result.difference.of])
+        ]
+        phrases = []
+        for word, is_higher in _DIRECTIONS:
+            if side := [difference for difference in clear if (difference.effect > 0) == is_higher]:
+                phrases.append(word if len(column.ranked) == 1 else f"{word} for {_format_variant_names(side)}")
+        if phrases:
+            parts.append(f"{column.definition.curve_words} is {', and '.join(phrases)}")
     return f"Also: {join_truncated(parts, _MAX_NAMED, '; ')}." if parts else None
-
-
-def _format_variants_suffix(differences: Sequence[PairedDifference], rows: int) -> str:
-    variants = _format_variant_names(differences) if len(differences) == 1 else pluralize(len(differences), "variant")
-    return "" if rows == 1 else f" for {variants}"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf, isnan
 from typing import Any
 
@@ -18,6 +18,7 @@ from minrl.analysis.compare.percentage_points import (
 )
 from minrl.analysis.compare.run_usage import has_one_run_per_cell, join_with_conjunction
 from minrl.analysis.measures.headlines import choose_primary_endpoints
+from minrl.analysis.runs.settings import list_control_variants
 from minrl.analysis.statistics.holm import holm_adjust
 from minrl.analysis.statistics.means import ALPHA, MIN_UNITS
 from minrl.core.limits import MAX_VARIANTS, LimitError
@@ -34,11 +35,13 @@ class AdjustedDifference:
     """A difference among several. p is corrected for their number (Holm).
 
     is_in_doubt: it would be significant, but it depends on `PairedDifference.doubt`.
+    is_control: its variant is a control among competing ones. It has a row, but no place in the headline.
     """
 
     difference: PairedDifference
     p: float
     is_in_doubt: bool = False
+    is_control: bool = False
 
     @property
     def is_clear(self) -> bool:
@@ -83,10 +86,12 @@ def rank_variants_by_endpoint(
             f"{len(others) + 1:,} variants are above the limit of {MAX_VARIANTS:,} in one table. Compare two with "
             "--of and --against, or name the column of variants with --variant if these are problems or runs"
         )
-    ranked = iter(
-        apply_holm_correction(
-            [comparisons.try_compare(variant, against, name, at) for name in endpoints for variant in others]
-        )
+    controls = comparisons.runs.cached(list_control_variants, lambda: list_control_variants(comparisons.runs))
+    if all(variant in controls for variant in others):  # then the question is about them
+        controls = []
+    differences = [comparisons.try_compare(variant, against, name, at) for name in endpoints for variant in others]
+    ranked = (
+        replace(result, is_control=result.difference.of in controls) for result in apply_holm_correction(differences)
     )
     return {
         name: sorted((next(ranked) for _ in others), key=lambda result: -_gain_for_ranking(result.difference))
@@ -122,6 +127,11 @@ def apply_holm_correction(differences: Sequence[PairedDifference]) -> list[Adjus
     return ranked
 
 
+def exclude_controls(ranked: Sequence[AdjustedDifference]) -> list[AdjustedDifference]:
+    """The differences of the competing variants."""
+    return [result for result in ranked if not result.is_control] or list(ranked)
+
+
 def _gain_for_ranking(difference: PairedDifference) -> float:
     if not difference.n or difference.failure:
         return -inf
@@ -152,7 +162,9 @@ def summarize_rankings(
         )
         return f"{names[difference.of]} ({text}{format_points_suffix(difference)})"
 
-    summaries = [_summarize_ranking(ranked, names, format_variant, intervals) for ranked in by_endpoint]
+    summaries = [
+        _summarize_ranking(exclude_controls(ranked), names, format_variant, intervals) for ranked in by_endpoint
+    ]
     last = max((index for index, (_, caveat) in enumerate(summaries) if caveat), default=None)
     return [f"{text} {caveat}." if index == last else text for index, (text, caveat) in enumerate(summaries)]
 

@@ -17,11 +17,13 @@ from minrl.analysis.measures.endpoints import (
     SHARE,
     WINDOW_SHARE,
     Endpoint,
+    choose_runs_measure,
     get_endpoint,
     late_mean,
     with_declared_unit,
 )
 from minrl.analysis.measures.headlines import (
+    MetricCategory,
     choose_headline_endpoints,
     choose_table_endpoints,
     classify_metric,
@@ -29,7 +31,7 @@ from minrl.analysis.measures.headlines import (
     is_accuracy,
     is_higher_better,
 )
-from minrl.analysis.measures.histories import RunHistories
+from minrl.analysis.measures.histories import RunHistories, complete_metric_key
 from minrl.analysis.measures.number_format import compute_display_scale, format_metric_value
 from minrl.analysis.measures.statuses import CompletionStatus, find_run_statuses
 from minrl.analysis.runs import UNTRAINED_SUFFIX
@@ -50,6 +52,12 @@ from minrl.core import keys
 from minrl.core.former import former_name_of
 
 T = TypeVar("T")
+TRAINING_CATEGORIES = (  # scores that are measured on the batches of training
+    MetricCategory.training_accuracy,
+    MetricCategory.mean_reward,
+    MetricCategory.other_accuracy,
+    MetricCategory.other_reward,
+)
 
 
 @dataclass(frozen=True)
@@ -112,15 +120,33 @@ class CollapseDetector:
             or endpoint.key in {score.key for score in self._headline_scores}
         ):
             return self.by_run
-        return self._cached(
-            endpoint, lambda: self._collect_collapses([endpoint], dict(self._measure_drops(endpoint))) | self.by_run
-        )
+        return self._cached(endpoint, lambda: self._find_score_collapses(endpoint) | self.by_run)
+
+    def _find_score_collapses(self, endpoint: Endpoint) -> dict[str, Collapse]:
+        """A score in training also falls if the last batches are hard. So a held-out curve decides, if any."""
+        collapses = self._collect_collapses([endpoint], dict(self._measure_drops(endpoint)))
+        if classify_metric(endpoint.key) not in TRAINING_CATEGORIES:
+            return collapses
+        evaluated = self._find_runs_evaluated_to_end()
+        return {run: collapse for run, collapse in collapses.items() if run not in evaluated}
+
+    def _find_runs_evaluated_to_end(self) -> set[str]:
+        """The runs with a held-out curve of a headline that reaches their last step."""
+        histories = self._histories
+        evaluated: set[str] = set()
+        for score in self._periodic_scores:
+            key = score.part_endpoints[0].key
+            if classify_metric(complete_metric_key(key, self._runs.logged)) not in TRAINING_CATEGORIES:
+                logged = histories.logged(key, whole=True)
+                is_curve = np.isfinite(logged.values).sum(axis=1) >= MIN_CURVE_LENGTH
+                evaluated.update(compress(histories.run_ids, is_curve & (logged.ends >= histories.last.to_numpy())))
+        return evaluated
 
     def ends_ahead(self, collapse: Collapse, others: Sequence[str], endpoint: Endpoint) -> bool:
         """Whether a collapsed run still ends at a better score than all of the runs `others`."""
         scores = [
             score
-            for score in (*self._headline_scores, ENDPOINTS["score"], endpoint)
+            for score in (*self._headline_scores, self._held_out_curve, endpoint)
             if _describe_metric(score) == collapse.metric
         ]
         is_other = np.isin(self._histories.run_ids, others)
@@ -166,11 +192,20 @@ class CollapseDetector:
         """The peak and end of each run, by run_id. They come from a headline, or else another accuracy or reward."""
         return self._cached("falls", self._find_all_drops)
 
-    def _find_all_drops(self) -> dict[str, PeakToEndDrop]:
-        periodic_scores = [
-            ENDPOINTS["score"] if score.key.startswith(keys.AFTER_TRAINING) else score
+    @property
+    def _held_out_curve(self) -> Endpoint:
+        return get_endpoint("score", choose_runs_measure(self._runs))
+
+    @property
+    def _periodic_scores(self) -> list[Endpoint]:
+        """The headlines, with the held-out curve in place of a final evaluation."""
+        return [
+            self._held_out_curve if score.key.startswith(keys.AFTER_TRAINING) else score
             for score in self._headline_scores
         ]
+
+    def _find_all_drops(self) -> dict[str, PeakToEndDrop]:
+        periodic_scores = self._periodic_scores
         falls: dict[str, PeakToEndDrop] = {}
         for endpoint in periodic_scores:
             falls |= {run: drop for run, drop in self._measure_drops(endpoint) if run not in falls or drop.is_far}
@@ -206,9 +241,8 @@ class CollapseDetector:
     def _resolve_endpoint(self, name: str) -> Endpoint:
         if name != BENCHMARK_MEAN:
             ended = np.array(self._histories.run_ids)[np.isin(self._histories.states, keys.ENDED)]
-            return with_declared_unit(
-                get_endpoint(EndScoreResolver(self._histories).resolve(name, ended.tolist())), self._runs
-            )
+            resolved = EndScoreResolver(self._histories).resolve(name, ended.tolist())
+            return with_declared_unit(get_endpoint(resolved, choose_runs_measure(self._runs)), self._runs)
         parts = tuple(find_benchmark_metrics(self._runs).values())
         unit = SHARE if all(get_endpoint(key).is_share for key in parts) else ""
         return with_declared_unit(

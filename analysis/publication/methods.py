@@ -176,6 +176,8 @@ def _describe_training_budget(results: PublicationResults) -> Iterator[str]:
             batch = f", with {prompts} prompts per step and {responses} responses per prompt"
         varies = ", depending on its settings" if " or " in steps + batch else ""
         yield f"{_each_run_phrase(results, minrl_runs)} had a budget of {steps} training steps{batch}{varies}."
+        if learning_rates := _format_distinct_values(minrl_runs, "optim.lr"):
+            yield f"The learning rate was {learning_rates}."
         if "algorithm.rejected" in minrl_runs and len(
             dynamic := minrl_runs[minrl_runs["algorithm.rejected"] == "resample"]
         ):

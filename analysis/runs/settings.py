@@ -104,6 +104,18 @@ def list_ablation_pairs(runs: Runs) -> list[AblationPair]:
     return list(runs.cached(list_ablation_pairs, lambda: _find_ablation_pairs(runs)))
 
 
+def list_control_variants(runs: Runs) -> list[str]:
+    """The variants that train on shuffled or random rewards. They show what a gain is worth, and do not compete."""
+    table = runs.runs
+    is_control = pd.Series(False, table.index)
+    if "algorithm.advantage" in table:
+        is_control |= table["algorithm.advantage"].isin([_CONTROL_ADVANTAGE])
+    if "algorithm.random_reward" in table:
+        is_control |= pd.to_numeric(table["algorithm.random_reward"], errors="coerce").notna()
+    by_variant = is_control.groupby(table["variant"], sort=False).all()
+    return [str(variant) for variant in by_variant.index[by_variant]]
+
+
 def _select_paired_settings(runs: Runs) -> pd.DataFrame:
     """The settings by which variants are paired.
 

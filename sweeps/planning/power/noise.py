@@ -19,6 +19,7 @@ from minrl.analysis.measures.endpoints import KEY_PATTERNS
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import load_built_in_runs
 from minrl.analysis.runs.load import load_sweep_runs
+from minrl.analysis.runs.settings import list_control_variants
 from minrl.analysis.statistics.means import as_float
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
@@ -101,7 +102,7 @@ def _count_final_responses(config: TrialConfig) -> int:
 
 
 def measure_seed_noise(runs: Runs) -> SeedNoise | None:
-    """The noise of finished runs, pooled over their variants. None if they are too few, or all alike.
+    """The noise of finished runs, pooled over their variants except controls. None if they are too few, or all alike.
 
     Entropy and KL get the high end of the assumed range if the runs have no ratios of them.
     """
@@ -117,7 +118,8 @@ def measure_seed_noise(runs: Runs) -> SeedNoise | None:
 
 def _compute_pooled_sd(comparisons: Comparisons, endpoint: str) -> tuple[float, float]:
     """The standard deviation over each variant minus the one before it, and its degrees of freedom; 0 without any."""
-    variants = list(comparisons.runs.variants)
+    controls = list_control_variants(comparisons.runs)
+    variants = [variant for variant in comparisons.runs.variants if variant not in controls]
     if len(variants) < 2:
         return 0.0, 0.0
     pairs = [(variant, variants[index - 1]) for index, variant in enumerate(variants)]

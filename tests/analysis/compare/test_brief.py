@@ -23,7 +23,9 @@ def test_the_included_study_has_its_answer_on_the_first_of_few_lines(minrl):
     done = minrl("compare", "word_problems.zip")
     lines = (done.stdout + done.stderr).splitlines()
     assert lines[0].startswith("reinforce and raftpp are better than grpo by 3.5 to 3.7 points")
-    assert sum(1 + len(line) // 101 for line in lines) <= 14
+    other_measures = open_study("word_problems.zip").brief("grpo").other_measures
+    assert len(other_measures) == 7, "a title, a heading and five variants"
+    assert sum(1 + len(line) // 101 for line in lines if line not in other_measures) <= 14
     assert ["reinforce_rej", "-0.5", "±", "2.0", "unclear"] in [line.split() for line in lines]
     assert "collapse" not in done.stdout, "no run has"
 

@@ -142,3 +142,21 @@ def test_a_collapse_after_the_last_compared_step_counts():
         [study([[0.5, 0.6, 0.6, 0.6, 0.6, 0.1]] * 3, [[0.5, 0.6, 0.6, 0.6]] * 3)], "new", "old"
     )
     assert (difference.effect, difference.runs["collapsed"].sum()) == (0, 3)
+
+
+@pytest.mark.parametrize(
+    ("held_out", "is_collapsed"),
+    [
+        ({0: 0.2, 10: 0.5, 20: 0.6}, False),  # the last batches are hard
+        ({0: 0.2, 10: 0.5, 20: 0.02}, True),
+        ({0: 0.2, 10: 0.5}, True),  # no held-out score shows the end
+    ],
+)
+def test_a_held_out_curve_decides_whether_a_fall_in_training_is_a_collapse(held_out, is_collapsed):
+    steady = {step: min(0.6, 0.2 + 0.04 * step) for step in range(1, 21)}
+    falling = steady | dict.fromkeys(range(17, 21), 0.05)
+    healthy = {step: min(0.6, 0.2 + 0.03 * step) for step in held_out}
+    runs = {(name, seed): {"val/acc": healthy, "train/acc": steady} for name in ("old", "new") for seed in range(3)}
+    runs["new", 1] = {"val/acc": held_out, "train/acc": falling}
+    difference = compare_variants([imported(runs)], "new", "old", "train/acc")
+    assert difference.runs.query("collapsed")["run_id"].tolist() == ["new-1"] * is_collapsed
