@@ -1,23 +1,16 @@
 """Prints the tables of the study on ASDiv, from its archive.
 
     python -m benchmarks.paper_asdiv
-    python -m benchmarks.paper_asdiv --measure-greedy RUNS_DIR
 
-The tables use pandas and SciPy, but no code of minrl, so they also check `minrl claims`. The second command evaluates
-the base model and GRPO's finished trials with greedy decoding. Run it in the folder that has asdiv.jsonl.
+The tables use pandas and SciPy, but no code of minrl, so they also check `minrl claims`.
 """
 
 from __future__ import annotations
-
-import argparse
-import json
-from pathlib import Path
 
 import numpy as np
 import pandas as pd
 from scipy import stats
 
-import minrl
 from benchmarks.all_wrong import (
     ENTROPY,
     KL,
@@ -93,34 +86,8 @@ def format_decoding_table() -> str:
     return format_markdown_table(["Decoding", "Base model", "GRPO", "Gain, points"], rows)
 
 
-def measure_greedy(runs_dir: Path) -> None:
-    """Adds the missing columns to the file `GREEDY`. To measure other runs, delete it first."""
-    policies = sorted(runs_dir.glob("paper_asdiv/grpo-seed*/policies/averaged"))
-    if not policies:
-        raise SystemExit(f"{runs_dir} has no finished trial of GRPO in the sweep paper_asdiv")
-    table = pd.read_csv(GREEDY, index_col="problem_id") if GREEDY.exists() else pd.DataFrame()
-    for policy in policies:
-        trial = policy.parents[1]
-        seed_column = trial.name.split("-")[1]
-        if seed_column in table:
-            continue
-        base = runs_dir / ".bases" / json.loads((trial / "environment.json").read_text())["base_id"]
-        against = None if "base" in table else base
-        evaluation = minrl.evaluate(policy, "engine.threads=1", temperature=0, against=against, runs_dir=runs_dir)
-        for model, responses in evaluation.responses.astype({"problem_id": int}).groupby("model"):
-            column = {str(base): "base", str(policy): seed_column}[str(model)]
-            table[column] = responses.set_index("problem_id")["verdict"].eq("correct").astype(int)
-        table.to_csv(GREEDY)
-
-
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--measure-greedy", type=Path, metavar="RUNS_DIR")
-    runs_dir = parser.parse_args().measure_greedy
-    if runs_dir is not None:
-        measure_greedy(runs_dir)
-    else:
-        print(format_variants_table(), format_decoding_table(), sep="\n\n")
+    print(format_variants_table(), format_decoding_table(), sep="\n\n")
 
 
 if __name__ == "__main__":

@@ -10,15 +10,20 @@ import typer
 from minrl.api.mlflow_pages import write_mlflow_pages
 from minrl.cli.options import AllowCode, Offline, Overrides, RunsDir, TrackingUri
 
+DEFAULT_K = 64
+
 
 def reevaluate_command(
     sweep: Annotated[str, typer.Argument(help="Name of a sweep.")],
     overrides: Overrides = None,
-    k: Annotated[int, typer.Option(min=2, help="Responses for each problem.")] = 64,
+    k: Annotated[int | None, typer.Option(min=2, help=f"Responses for each problem; default: {DEFAULT_K}.")] = None,
     problems: Annotated[
         int | None,
         typer.Option(min=1, help="Size of a fixed random sample of the held-out problems; default: all."),
     ] = None,
+    greedy: Annotated[
+        bool, typer.Option("--greedy", help="Only add the greedy result to trials that lack it. Other results stay.")
+    ] = False,
     concurrency: Annotated[
         int | None, typer.Option(min=1, help="Most trials at a time; default: as many as fit.")
     ] = None,
@@ -35,6 +40,7 @@ def reevaluate_command(
 
     [bold]minrl reevaluate demo[/]                               64 responses to every held-out problem
     [bold]minrl reevaluate my_ablation --k 16 --problems 500[/]
+    [bold]minrl reevaluate demo --greedy[/]                      only add the greedy result
 
     Uses the saved policies: nothing is trained again. Differences between
     variants become clearer, so fewer seeds decide a claim. Results are in the
@@ -55,10 +61,15 @@ def reevaluate_command(
     from minrl.trainer.evaluation.size import EvaluationSize
     from minrl.trainer.records.directory import TrialRecord
 
+    if greedy and (k is not None or problems is not None or overrides):
+        given = overrides[0] if overrides else "--k and --problems"
+        raise ConfigError(
+            f"--greedy uses the problems and settings of each trial's final evaluation: leave out {given}, or --greedy"
+        )
     console = open_console()
     records = [TrialRecord(row.path) for row in read_ledger(runs_dir / require_sweep(sweep, runs_dir))]
     allowed_code = collect_allowed_trial_modules(allow_code or [], records, runs_dir)
-    size = EvaluationSize(k, problems, tuple(overrides or ()))
+    size = None if greedy else EvaluationSize(k or DEFAULT_K, problems, tuple(overrides or ()))
     if storage and address:
         raise ConfigError("--storage evaluates on this machine: leave out --address")
     object_storage = ObjectStorage(storage) if storage else None

@@ -202,7 +202,8 @@ FINAL = {  # final/<set>/<name>
     SCORE: "Mean score, for tasks that return scores.",
     "score_<part>": "Mean of a named part of the score, before its weight.",
     GUESSED_VERDICTS: "As `reward/guessed_verdicts`.",
-    GREEDY_ACCURACY: "Share of problems whose greedy response is correct, also for each `level_<difficulty>`.",
+    GREEDY_ACCURACY: "Share of problems whose greedy response is correct (`evaluation.greedy`). A trial with averaged "
+    "weights logs it under `averaged/`, and not under `final/`.",
     GREEDY_SCORE: "Mean score of the greedy responses, for tasks that return scores.",
     CUT_OFF: "Share of the sampled responses that were cut off at the length limit, for the set `all`.",
     PROBLEMS: "Number of problems, for the set `all`.",

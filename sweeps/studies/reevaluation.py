@@ -21,9 +21,11 @@ from minrl.sweeps.running.repair.leftovers import lock_sweep
 from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import apply_overrides, override_key
 from minrl.trainer.config.torch_packages import check_torch_packages
 from minrl.trainer.custom_code.approved_hashes import TASK_CODE_KEY
 from minrl.trainer.custom_code.loading import get_code_search_folder
+from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.evaluation.settings import (
     build_evaluation_config,
@@ -33,7 +35,12 @@ from minrl.trainer.evaluation.settings import (
 from minrl.trainer.evaluation.size import EvaluationSize
 from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, RESTORED_FROM_KEY, TrialRecord
 from minrl.trainer.records.input_hashes import INPUTS_KEY, find_changed_eval_inputs, is_dataset_input
-from minrl.trainer.records.reevaluation import FINAL_EVAL_FILE, read_final_eval_settings
+from minrl.trainer.records.reevaluation import (
+    FINAL_EVAL_FILE,
+    lacks_greedy_metrics,
+    read_final_eval_settings,
+    read_final_metrics,
+)
 
 POLL_S = 0.5
 
@@ -43,6 +50,7 @@ class ReevaluationJob:
     """What a process needs to evaluate one trial.
 
     code_folder: the folder of the sweep file. storage: where the trained model is, if not on this machine.
+    only_greedy: the trial has an evaluation of this `size`, which only gets the greedy metrics.
     """
 
     path: Path
@@ -51,11 +59,12 @@ class ReevaluationJob:
     allowed_code: tuple[str, ...]
     code_folder: Path | None
     storage: ObjectStorage | None
+    only_greedy: bool = False
 
 
 def reevaluate_sweep(
     sweep: str,
-    size: EvaluationSize,
+    size: EvaluationSize | None,
     runs_dir: Path,
     console: Console,
     concurrency: int | None = None,
@@ -65,6 +74,7 @@ def reevaluate_sweep(
 ) -> int:
     """Evaluates the trials that were not evaluated with this `size` yet. Returns the exit code.
 
+    size: None keeps each trial's final evaluation, and adds the greedy metrics if it has none.
     storage: contains the trained models, if the sweep ran with object storage.
 
     The exit code is 0, 1 if a trial could not be evaluated, or 130 or 143 if stopped. The same command then resumes.
@@ -89,15 +99,21 @@ def reevaluate_sweep(
                 raise ConfigError(
                     f"no trial of {sweep} has a saved model: train them in another folder without --reuse"
                 )
-            _check_evaluation_settings(size, first, allowed_code)
-            to_evaluate = [row for row in ended if read_final_eval_settings(TrialRecord(row.path)) != size.to_dict()]
-            for row in to_evaluate:
-                _reject_changed_inputs(size, row, allowed_code)
+            if size is None:
+                selected = _select_trials_without_greedy(sweep, ended, allowed_code, console)
+            else:
+                selected = _select_trials_with_other_size(size, ended, allowed_code)
+            for row, trial_size in selected:
+                _reject_changed_inputs(trial_size, row, allowed_code)
+            to_evaluate = [row for row, _ in selected]
             others = f", {len(rows) - len(ended)} others have no final policy" if len(ended) < len(rows) else ""
             counts = f"{len(ended)} trials are done, {len(to_evaluate)} to evaluate{others}"
             console.print(f"{sweep}: {counts}", soft_wrap=True)
-            common = (size, runs_dir.resolve(), tuple(allowed_code), get_code_search_folder(), storage)
-            jobs = [ReevaluationJob(row.path.resolve(), *common) for row in to_evaluate]
+            common = (runs_dir.resolve(), tuple(allowed_code), get_code_search_folder(), storage)
+            jobs = [
+                ReevaluationJob(row.path.resolve(), trial_size, *common, only_greedy=size is None)
+                for row, trial_size in selected
+            ]
             num_errors = _run_evaluation_jobs(jobs, to_evaluate, concurrency, address, stop, console) if jobs else 0
     except KeyboardInterrupt:
         if stop.exit_code is None:
@@ -116,8 +132,46 @@ def _is_from_archive(row: TrialRow) -> bool:
     return bool(TrialRecord(row.path).environment().get(RESTORED_FROM_KEY))
 
 
+def _select_trials_with_other_size(
+    size: EvaluationSize, rows: Sequence[TrialRow], allowed_code: Sequence[str]
+) -> list[tuple[TrialRow, EvaluationSize]]:
+    """The trials that have no evaluation of this `size` yet."""
+    _check_evaluation_settings(size, TrialRecord(rows[0].path), allowed_code)
+    return [(row, size) for row in rows if read_final_eval_settings(TrialRecord(row.path)) != size.to_dict()]
+
+
+def _select_trials_without_greedy(
+    sweep: str, rows: Sequence[TrialRow], allowed_code: Sequence[str], console: Console
+) -> list[tuple[TrialRow, EvaluationSize]]:
+    """The trials whose final evaluation lacks greedy metrics, with its size. Reports those that have no evaluation."""
+    selected, num_unevaluated = [], 0
+    for row in rows:
+        record = TrialRecord(row.path)
+        stored = read_final_eval_settings(record)
+        if stored is None:
+            num_unevaluated += 1
+        elif lacks_greedy_metrics(read_final_metrics(record)):
+            size = EvaluationSize(stored["k"], stored["problems"], tuple(stored["overrides"]))
+            # These settings come from the record, so they allow no code by themselves.
+            check_task_code_allowed(apply_overrides(record.config(), size.overrides).task, allowed_code)
+            selected.append((row, size))
+    advice = f"run `minrl reevaluate {sweep}` without --greedy, which gives the greedy result, too"
+    if num_unevaluated == len(rows):
+        raise ConfigError(f"no trial of {sweep} has a final evaluation: {advice}")
+    if num_unevaluated:
+        console.print(f"warning: {num_unevaluated} of the trials have no final evaluation: {advice}", soft_wrap=True)
+    return selected
+
+
 def _check_evaluation_settings(size: EvaluationSize, record: TrialRecord, allowed_code: Sequence[str]) -> None:
     """Raises `ConfigError` before Ray starts, if the trials' task does not accept the settings."""
+    temperatures = [override for override in size.overrides if override_key(override) == "evaluation.temperature"]
+    temperature = temperatures[-1].partition("=")[2] if temperatures else str(record.config().evaluation.temperature)
+    if temperature in ("0", "0.0"):
+        raise ConfigError(
+            "evaluation.temperature=0 gives the same response each time: write --greedy for the greedy result, or set "
+            "a higher temperature"
+        )
     config = with_evaluation_sampling(build_evaluation_config(size.overrides, record, (), allowed_code), size.k)
     close_task(load_task(config.task))
 
@@ -213,13 +267,14 @@ def _get_ray_resources(config: TrialConfig) -> dict[str, float]:
 def run_evaluation_job(job: ReevaluationJob) -> list[str]:
     """Evaluates one trial in a Ray process, stores the result in its folder, and returns warnings."""
     from minrl.trainer.custom_code.loading import move_cwd_last_in_sys_path, set_code_search_folder
-    from minrl.trainer.trial.reevaluate import reevaluate_trial  # only here, because the driver needs no PyTorch
+    from minrl.trainer.trial.reevaluate import add_greedy_result, reevaluate_trial  # the driver needs no PyTorch
 
     move_cwd_last_in_sys_path()
     if job.code_folder is not None:
         set_code_search_folder(job.code_folder)
+    evaluate = add_greedy_result if job.only_greedy else reevaluate_trial
     with nullcontext() if job.storage is None else sync_for_evaluation(job.path, job.storage):
-        return reevaluate_trial(job.path, job.size, job.runs_dir, job.allowed_code)
+        return evaluate(job.path, job.size, job.runs_dir, job.allowed_code)
 
 
 @contextmanager

@@ -41,6 +41,8 @@ class EvaluationConfig:
     """Most messages of the model in an evaluated episode; null for `task.max_turns`. It can be higher or lower."""
     last_weights_k: int | None = field(default=None, metadata=OPERATIONAL)
     """If the final evaluation has averaged weights, the last weights get at most this many responses; null for all."""
+    greedy: bool = field(default=True, metadata=OPERATIONAL)
+    """The final evaluation adds one greedy response for each problem, also of the base model."""
 
 
 def weight_averaging_power(evaluation: EvaluationConfig) -> float | None:
@@ -54,3 +56,13 @@ def list_final_response_counts(evaluation: EvaluationConfig) -> list[int]:
     if k is None:
         return []
     return [k] if evaluation.average_power is None else [min(k, evaluation.last_weights_k or k), k]
+
+
+def count_greedy_responses(evaluation: EvaluationConfig) -> int:
+    """The greedy responses that a model adds for each problem: 1, or 0 if the final evaluation needs no others."""
+    return int(evaluation.final_k is not None and evaluation.greedy and evaluation.temperature != 0)
+
+
+def count_final_responses(evaluation: EvaluationConfig) -> int:
+    """All responses that a trial's own weights give to each problem in the final evaluation."""
+    return sum(list_final_response_counts(evaluation)) + count_greedy_responses(evaluation)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.schema import TrialConfig
@@ -42,6 +42,11 @@ def eval_sampling_options(config: TrialConfig) -> SamplingOptions:
     """How evaluations sample: like training, unless `evaluation` has other settings."""
     temperature = config.evaluation.temperature
     return SamplingOptions(config.rollout.temperature if temperature is None else temperature, config.evaluation.top_p)
+
+
+def with_greedy_evaluation(config: TrialConfig) -> TrialConfig:
+    """`config` with a final evaluation of one greedy response for each problem."""
+    return replace(config, evaluation=replace(config.evaluation, temperature=0.0, top_p=1.0, final_k=1))
 
 
 def problems_per_sampler_call(config: TrialConfig, k: int) -> int:

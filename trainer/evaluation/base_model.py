@@ -14,7 +14,8 @@ from minrl.core.files import read_checksummed_json, write_checksummed_json
 from minrl.core.seeds import derive_seed
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.base_evaluation import base_evaluation_settings
-from minrl.trainer.evaluation.final import compute_final_metrics
+from minrl.trainer.config.sampling import with_greedy_evaluation
+from minrl.trainer.evaluation.final import compute_final_metrics, select_greedy_metrics
 from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR, ensure_cached_folder
 from minrl.trainer.records.directory import BASE_WEIGHTS_KEY, TrialRecord
 from minrl.trainer.records.environment import collect_environment, with_code_and_model_versions
@@ -33,14 +34,13 @@ class BaseModelEvaluation:
     """
 
     def __init__(self, config: TrialConfig, trial: TrialRecord, bases_dir: Path, base: str) -> None:
-        self._settings = config.evaluation
+        self._config = config
         self._folder = bases_dir / BASE_RESPONSES_DIR
         current_environment = with_code_and_model_versions(collect_environment(), config)
         self._identity = {
             "base": base,
             "weights": trial.environment().get(BASE_WEIGHTS_KEY),
             "task": task_hash(config),
-            "settings": base_evaluation_settings(config),
             **{name: current_environment.get(name) for name in ("code_hash", "versions", "hardware", "model_commits")},
         }
 
@@ -49,15 +49,26 @@ class BaseModelEvaluation:
 
         evaluate: samples the base model's responses to `problems` with `BASE_MODEL_SEED`, and verifies them.
         """
+        return self._read_or_measure(self._config, problems, evaluate)
+
+    def measure_greedy_once(
+        self, problems: Sequence[Problem], evaluate: Callable[[], Sequence[Group]]
+    ) -> dict[str, float]:
+        """`measure_once` for one greedy response to each problem. Trials share it, however their evaluations sample."""
+        return select_greedy_metrics(self._read_or_measure(with_greedy_evaluation(self._config), problems, evaluate))
+
+    def _read_or_measure(
+        self, config: TrialConfig, problems: Sequence[Problem], evaluate: Callable[[], Sequence[Group]]
+    ) -> dict[str, float]:
+        settings = config.evaluation
 
         def write_metrics(folder: Path) -> None:
-            assert self._settings.final_k is not None
-            metrics = compute_final_metrics(
-                evaluate(), self._settings.final_k, keys.base_final_key, self._settings.mean_of_sets
-            )
+            assert settings.final_k is not None
+            metrics = compute_final_metrics(evaluate(), settings.final_k, keys.base_final_key, settings.mean_of_sets)
             write_checksummed_json(folder / _METRICS_FILE, {"metrics": metrics})
 
         questions = [repr((problem.id, problem.messages, problem.answer)) for problem in problems]
-        folder = self._folder / f"final-{hash_json([self._identity, questions])}"
+        identity = {**self._identity, "settings": base_evaluation_settings(config)}
+        folder = self._folder / f"final-{hash_json([identity, questions])}"
         ensure_cached_folder(folder, "the base model's final evaluation in", write_metrics)
         return dict(read_checksummed_json(folder / _METRICS_FILE)["metrics"])

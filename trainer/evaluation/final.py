@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from minrl.core import keys
+from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive_seed
 from minrl.trainer.evaluation.metrics import rows_by_set_and_difficulty
 from minrl.trainer.evaluation.size import EvaluationSize
@@ -42,10 +43,11 @@ def save_final_evaluation(
     seconds: float,
     averaged: AveragedWeightsResult | None = None,
     base: Mapping[str, float] | None = None,
+    greedy: Mapping[str, float] | None = None,
 ) -> MetricLine:
     """Stores the evaluation of the policy after `step`, replaces an earlier one, and returns its metrics.
 
-    base: the metrics of the base model in the same evaluation.
+    base: the metrics of the base model in the same evaluation. greedy: those of the greedy responses.
     """
     by_set = record.config().evaluation.mean_of_sets
     last_k = size.k if averaged is None else size.last_weights_k or size.k
@@ -59,7 +61,7 @@ def save_final_evaluation(
         section, _, name = key.rpartition("/")
         if name == keys.average_at(size.k):  # it estimates the same for every k, and comparisons match the names
             metrics[f"{section}/{keys.average_at(last_k)}"] = value
-    line = MetricLine(step, time.time_ns() // 1_000_000, metrics)
+    line = MetricLine(step, time.time_ns() // 1_000_000, {**metrics, **(greedy or {})})
     write_final_evaluation(record, line, size.to_dict(), groups, () if averaged is None else averaged.groups)
     return line
 
@@ -76,7 +78,11 @@ def compute_final_metrics(
         keys.VAL_ALL: range(len(groups)),
         **{keys.task_set_name(name): rows for name, rows in subsets["sets"].items()},
     }
-    metrics = {make_key(keys.VAL_ALL, keys.PROBLEMS): float(len(groups))}
+    is_cut_off = [rollout.finish_reason == "length" for group in groups for rollout in group.rollouts]
+    metrics = {
+        make_key(keys.VAL_ALL, keys.PROBLEMS): float(len(groups)),
+        make_key(keys.VAL_ALL, keys.CUT_OFF): sum(is_cut_off) / len(is_cut_off),
+    }
     for name, rows in sets.items():
         members = [groups[row] for row in rows]
         values = (
@@ -89,3 +95,26 @@ def compute_final_metrics(
         average = compute_accuracy_metrics([groups[row] for row in rows], k)[keys.average_at(k)]
         metrics[make_key(keys.level_set_name(difficulty), keys.average_at(k))] = average
     return metrics
+
+
+def compute_greedy_metrics(groups: Sequence[Group], is_averaged: bool, by_set: bool) -> dict[str, float]:
+    """The metrics of a trial's greedy responses. `is_averaged`: they are from the averaged weights."""
+    make_key = keys.averaged_key if is_averaged else keys.final_key
+    return select_greedy_metrics(compute_final_metrics(groups, 1, make_key, by_set))
+
+
+def select_greedy_metrics(metrics: Mapping[str, float]) -> dict[str, float]:
+    """The accuracies and scores of a greedy evaluation with k = 1, under their greedy names."""
+    greedy_names = {keys.average_at(1): keys.GREEDY_ACCURACY, keys.SCORE: keys.GREEDY_SCORE}
+    selected = {}
+    for key, value in metrics.items():
+        section, _, name = key.rpartition("/")
+        if name in greedy_names:
+            selected[f"{section}/{greedy_names[name]}"] = value
+    return selected
+
+
+def describe_greedy_error(error: ConfigError, is_base: bool = False) -> str:
+    """The warning for custom code that fails on the greedy responses, for example because it needs larger groups."""
+    model = "base model" if is_base else "trained model"
+    return f"the {model} has no greedy result: {error}"

@@ -10,6 +10,7 @@ import torch
 
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.device import pick_device
+from minrl.trainer.config.evaluation import EvaluationConfig
 from minrl.trainer.evaluation.evaluated_model import EvaluatedModel
 from minrl.trainer.models.attention import get_compute_dtype
 from minrl.trainer.models.lora import iter_policy_weights, load_policy_copy
@@ -39,7 +40,9 @@ class PolicySamplerCache:
         """A sampler with the weights of `model`. It is valid until the next call."""
         device = pick_device(config)
         dtype = get_compute_dtype(config.engine, device)
-        settings = _SamplerSettings(Path(model.full_model).resolve(), config, prompt_tokens)
+        # One sampler serves evaluations of any size and temperature.
+        fixed_config = replace(config, evaluation=EvaluationConfig())
+        settings = _SamplerSettings(Path(model.full_model).resolve(), fixed_config, prompt_tokens)
         if model.base is not None:
             rank = read_separate_adapter_rank(Path(model.place), dtype)
             if self._sampler is None or (settings, rank) != (self._settings, self._rank):

@@ -10,6 +10,7 @@ import shutil
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from minrl.core import keys
 from minrl.core.files import read_checksummed_json, write_checksummed_json
 from minrl.trainer.records.directory import AVERAGED_DIR, FINAL_DIR, MIRROR_FILE, MetricLine, TrialRecord
 from minrl.trainer.rollout import Group
@@ -56,6 +57,20 @@ def write_final_metrics(record: TrialRecord, line: MetricLine, settings: Mapping
     """Writes the metrics and settings of the evaluation, after the file of its problems."""
     content = {"step": line.step, "timestamp_ms": line.timestamp_ms, "metrics": dict(line.metrics)}
     write_checksummed_json(record.path / FINAL_EVAL_FILE, {**content, "asked": dict(settings)})
+
+
+def add_final_metrics(record: TrialRecord, metrics: Mapping[str, float]) -> None:
+    """Adds metrics to the stored evaluation. Its other values and its timestamp stay, so MLflow keeps the run."""
+    content = read_checksummed_json(record.path / FINAL_EVAL_FILE)
+    write_checksummed_json(record.path / FINAL_EVAL_FILE, {**content, "metrics": {**metrics, **content["metrics"]}})
+
+
+def lacks_greedy_metrics(metrics: Mapping[str, float]) -> bool:
+    """Whether a final evaluation has no greedy result for the trial, or for the base model that it has evaluated."""
+    make_keys = [keys.averaged_key if keys.AVERAGE_POWER in metrics else keys.final_key]
+    if keys.base_final_key(keys.VAL_ALL, keys.PROBLEMS) in metrics:
+        make_keys.append(keys.base_final_key)
+    return any(make_key(keys.VAL_ALL, keys.GREEDY_ACCURACY) not in metrics for make_key in make_keys)
 
 
 def delete_final_evaluation(record: TrialRecord) -> None:

@@ -1,6 +1,7 @@
 """Ends a trial: saves its policies, and evaluates them with more responses than during training.
 
-The base model gets the same evaluation. It comes last, so it cannot affect anything else that the trial computes.
+The weights of the trial's result also give one greedy response to each problem. The base model gets the same
+evaluation. It comes last, so it cannot affect anything else that the trial computes.
 `minrl reevaluate` with the same size samples the same responses later, from the saved policies.
 """
 
@@ -18,19 +19,27 @@ from transformers import PreTrainedTokenizerBase
 
 from minrl.core import keys
 from minrl.core.allocator import release_memory
+from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive_seed
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.sampling import problems_per_sampler_call
+from minrl.trainer.config.evaluation import count_greedy_responses
+from minrl.trainer.config.sampling import problems_per_sampler_call, with_greedy_evaluation
 from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.data.heldout_sample import list_eval_problems, select_fixed_sample
 from minrl.trainer.evaluation.base_model import BASE_MODEL_SEED
-from minrl.trainer.evaluation.final import AveragedWeightsResult, final_evaluation_seed, save_final_evaluation
+from minrl.trainer.evaluation.final import (
+    AveragedWeightsResult,
+    compute_greedy_metrics,
+    describe_greedy_error,
+    final_evaluation_seed,
+    save_final_evaluation,
+)
 from minrl.trainer.evaluation.size import EvaluationSize, final_evaluation_size
 from minrl.trainer.models.build import load_policy
 from minrl.trainer.models.lora import add_lora_adapters, trainable_parameters
-from minrl.trainer.records.directory import AVERAGED_POLICY_DIR
+from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, CODE_WARNINGS
 from minrl.trainer.records.reevaluation import read_final_eval_settings, read_final_metrics
-from minrl.trainer.rollout import Group, Problem
+from minrl.trainer.rollout import Group, Problem, Rollout
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.state import RunningTrial
@@ -65,13 +74,59 @@ def save_and_evaluate_policies(trial: RunningTrial) -> None:
         seconds += averaged_seconds
     if size is None:
         return
+    started_at = time.perf_counter()
+    greedy = _evaluate_greedy(trial, size, groups if averaged is None else averaged.groups, averaged is not None)
+    seconds += time.perf_counter() - started_at
     base_metrics = trial.base_evaluation.measure_once(
         _select_problems(components, size), partial(_evaluate_base, components, trial.base_model, size, tokenizer)
     )
-    line = save_final_evaluation(record, trial.progress.step, groups, size, seconds, averaged, base_metrics)
+    if greedy:
+        greedy |= _evaluate_base_greedy(trial, size)
+    line = save_final_evaluation(record, trial.progress.step, groups, size, seconds, averaged, base_metrics, greedy)
     if (mirror := trial.recorder.mirror) is not None:
         mirror.log(line)
         mirror.log_artifacts(record.final_files())
+
+
+def _evaluate_greedy(
+    trial: RunningTrial, size: EvaluationSize, sampled: Sequence[Group], is_averaged: bool
+) -> dict[str, float]:
+    """The greedy metrics of the sampler's current weights, whose responses in the evaluation are `sampled`.
+
+    Empty if they are turned off, or if custom code fails on them. That must not cost the trial its other results.
+    """
+    config = trial.components.config
+    if not config.evaluation.greedy:
+        return {}
+    groups = sampled
+    if count_greedy_responses(config.evaluation):
+        components = replace(trial.components, config=with_greedy_evaluation(config))
+        seed = final_evaluation_seed(config.seed)
+        try:
+            groups, _ = _sample_and_grade(components, replace(size, k=1), trial.tokenizer, seed)
+        except ConfigError as error:
+            _record_greedy_error(trial, error)
+            return {}
+    return compute_greedy_metrics(groups, is_averaged, config.evaluation.mean_of_sets)
+
+
+def _evaluate_base_greedy(trial: RunningTrial, size: EvaluationSize) -> dict[str, float]:
+    """`_evaluate_greedy` for the base model."""
+    components = replace(trial.components, config=with_greedy_evaluation(trial.components.config))
+    evaluate = partial(_evaluate_base, components, trial.base_model, replace(size, k=1), trial.tokenizer)
+    try:
+        return trial.base_evaluation.measure_greedy_once(_select_problems(components, size), evaluate)
+    except ConfigError as error:
+        _set_weights(components, components.engine.average())
+        _record_greedy_error(trial, error, is_base=True)
+        return {}
+
+
+def _record_greedy_error(trial: RunningTrial, error: ConfigError, is_base: bool = False) -> None:
+    """Adds it to the warnings about custom code, which the command that runs the trial prints."""
+    environment = trial.record.environment()
+    warnings = [*environment.get(CODE_WARNINGS, ()), describe_greedy_error(error, is_base)]
+    trial.record.write_environment({**environment, CODE_WARNINGS: list(dict.fromkeys(warnings))})
 
 
 def _evaluate_base(
@@ -121,5 +176,13 @@ def _sample_and_grade(
     for start in range(0, len(problems), batch_size):
         sampled = sampler.sample(problems[start : start + batch_size], size.k, seed)
         graded = components.grade_rollouts(sampled, components.config.trainer.steps)
-        groups += (replace(group, rollouts=()) for group in graded)  # texts and tokens can take gigabytes
+        groups += map(_drop_texts_and_tokens, graded)
     return groups, time.perf_counter() - started_at
+
+
+def _drop_texts_and_tokens(group: Group) -> Group:
+    """The group with only what its metrics need. The rest can take gigabytes."""
+    rollouts = tuple(
+        Rollout(group.problem, rollout.sample_index, (), (), "", rollout.finish_reason) for rollout in group.rollouts
+    )
+    return replace(group, rollouts=rollouts)

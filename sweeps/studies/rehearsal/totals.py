@@ -11,7 +11,7 @@ from minrl.sweeps.planning.estimate.totals import SweepTotals, mark_base_evaluat
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.studies.rehearsal.results import RehearsedTrial
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.evaluation import list_final_response_counts
+from minrl.trainer.config.evaluation import count_final_responses, count_greedy_responses
 from minrl.trainer.trial.forecast.compute_time import (
     count_eval_problems,
     count_final_policies,
@@ -65,8 +65,8 @@ def extrapolate_trial_seconds(
     periodic_problems, final_problems = count_eval_problems(config, heldout)
     scored = min(periodic_problems, settings.score_problems or periodic_problems)
     evaluation_s = settings.k * (periodic_problems * answer_s + scored * score_s)
-    base_k = (settings.final_k or 0) if evaluates_base else 0
-    final_s = final_problems * (sum(list_final_response_counts(settings)) + base_k) * answer_s
+    base_k = (settings.final_k or 0) + count_greedy_responses(settings) if evaluates_base else 0
+    final_s = final_problems * (count_final_responses(settings) + base_k) * answer_s
     startup_s = measured["start_s"] + measured.get("compile_s", 0.0)
     return (
         startup_s

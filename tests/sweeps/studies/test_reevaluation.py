@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+import io
 import json
+import zipfile
 from collections.abc import Callable
 from pathlib import Path
 
+import pandas as pd
 import pytest
 
+from minrl.core import keys
 from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.studies.reevaluation import sync_for_evaluation
+from minrl.trainer.evaluation.size import EvaluationSize
+from minrl.trainer.records.directory import MetricLine, TrialRecord
+from minrl.trainer.records.reevaluation import write_final_metrics
+from minrl.trainer.records.tracking.store import connect_to_mlflow, search_runs_by_tags
 
 WriteSpec = Callable[..., Path]
 Minrl = Callable[..., tuple[int, str]]
@@ -37,6 +45,59 @@ def test_finished_trials_are_evaluated_again_and_compared(
     code, output = minrl("compare", "small", "--of", "raft", "--against", "grpo", "--details")
     row = next(line for line in output.splitlines() if line.startswith("held-out accuracy, points"))
     assert row.split()[-1] == "1"
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("store_of_runs")
+def test_the_greedy_result_is_added_to_folders_mlflow_and_archives(
+    minrl_process: Minrl, minrl: Minrl, write_spec: WriteSpec, second_long: list[str], trained_here: Path
+) -> None:
+    overrides = [*second_long, "evaluation.final_k=2", "evaluation.greedy=false"]
+    code, output = minrl("sweep", str(write_spec(overrides=overrides, variants={"grpo": ["algorithm=grpo"]})))
+    assert code == 0, output
+    [file] = trained_here.glob("small/*/evaluation.json")
+    before = json.loads(file.read_text())["metrics"]
+    code, output = minrl_process("reevaluate", "small", "--greedy")
+    assert code == 0, output
+    after = json.loads(file.read_text())["metrics"]
+    added = {key: value for key, value in after.items() if key.endswith("/greedy_accuracy")}
+    assert after == before | added
+    assert {"averaged/all/greedy_accuracy", "base_final/all/greedy_accuracy"} <= added.keys() - before.keys()
+
+    client = connect_to_mlflow(f"sqlite:///{trained_here / 'mlflow.db'}")
+    [run] = search_runs_by_tags(client, None, {keys.TAG_KIND: "trial"})
+    assert {key: run.data.metrics[key] for key in added} == added
+    archive = trained_here / "small.zip"
+    assert minrl("export", "small", str(archive))[0] == 0
+    with zipfile.ZipFile(archive) as opened:
+        table = pd.read_parquet(io.BytesIO(opened.read("small/metrics.parquet")))
+    assert table.set_index("key")["value"][list(added)].to_dict() == added
+    code, output = minrl("reevaluate", "small", "--greedy")  # without Ray
+    assert (code, "0 to evaluate" in output) == (0, True), output
+
+
+@pytest.mark.usefixtures("recorded_here", "store_of_runs")
+def test_greedy_needs_a_final_evaluation_and_keeps_its_settings(
+    minrl: Minrl, write_spec: WriteSpec, runs_dir: Path
+) -> None:
+    assert minrl("sweep", str(write_spec()), "--offline")[0] == 0
+    for arguments, cause in [
+        (["--greedy"], "final evaluation"),
+        (["--greedy", "--k", "64"], "--k"),
+        (["--greedy", "evaluation.top_p=0.5"], "evaluation.top_p=0.5"),
+        (["evaluation.temperature=0"], "--greedy"),
+    ]:
+        code, output = minrl("reevaluate", "small", *arguments)
+        assert (code, cause in output) == (2, True), output
+
+    first = TrialRecord(min(runs_dir.glob("small/*-seed*")))
+    size = EvaluationSize(2, overrides=("task.reward=unknown.py:f",))
+    write_final_metrics(first, MetricLine(1, 0, {}), size.to_dict())
+    code, output = minrl("reevaluate", "small", "--greedy", "--offline")
+    assert (code, "--allow-code" in output) == (2, True), output
+    write_final_metrics(first, MetricLine(1, 0, {"final/all/greedy_accuracy": 0.5}), size.to_dict())
+    code, output = minrl("reevaluate", "small", "--greedy", "--offline")
+    assert (code, "1 of the trials have no final evaluation" in output) == (0, True), output
 
 
 @pytest.mark.usefixtures("recorded_here", "store_of_runs")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from fnmatch import fnmatchcase
 from itertools import islice
 from pathlib import Path
 
@@ -82,10 +83,12 @@ def test_the_steps_have_shares_by_the_power(undisturbed: TrialRecord) -> None:
 def test_training_and_the_last_policy_do_not_change(train: Train, undisturbed: TrialRecord, tmp_path: Path) -> None:
     plain = train(tmp_path, "evaluation.average_power=null")
     *steps, final = results(undisturbed)
-    assert results(plain) == [
-        *steps,
-        {key: value for key, value in final.items() if key.startswith(("final/", "base_final/"))},
-    ]
+    *plain_steps, plain_final = results(plain)
+    assert plain_steps == steps
+    # The greedy responses come from the averaged weights if there are any.
+    assert {key: value for key, value in plain_final.items() if not fnmatchcase(key, "final/*/greedy_*")} == {
+        key: value for key, value in final.items() if key.startswith(("final/", "base_final/"))
+    }
     assert plain.identity() == undisturbed.identity()
     torch.testing.assert_close(weights(plain, "policy"), weights(undisturbed, "policy"), rtol=0, atol=0)
     assert not (tmp_path / AVERAGED_POLICY_DIR).exists()

@@ -87,11 +87,12 @@ def test_trials_share_the_base_evaluation_unless_its_settings_differ(train, tmp_
     written = shared_files(tmp_path)
     assert base_metrics(train("b", "seed=1", "algorithm=raft", "rollout.n=2")) == base_metrics(first)
     assert shared_files(tmp_path) == written
-    [file] = written
-    file.write_text("{")
+    assert len(written) == 2, "the sampled and the greedy responses"
+    for file in written:
+        file.write_text("{")
     assert base_metrics(train("c", "seed=2", resumes=True)) == base_metrics(first)
     assert base_metrics(train("d", "evaluation.temperature=2")) != base_metrics(first)
-    assert len(shared_files(tmp_path)) == 2
+    assert len(shared_files(tmp_path)) == 3, "the greedy responses do not depend on the temperature"
 
 
 @pytest.mark.parametrize(

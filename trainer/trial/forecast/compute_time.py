@@ -15,7 +15,12 @@ from dataclasses import dataclass
 from minrl.trainer.config import TrialConfig, dynamic_sampling, every_rank_samples
 from minrl.trainer.config.accelerators import Accelerator
 from minrl.trainer.config.choices import GeneratorBackend, Rejected
-from minrl.trainer.config.evaluation import list_final_response_counts, weight_averaging_power
+from minrl.trainer.config.evaluation import (
+    count_final_responses,
+    count_greedy_responses,
+    list_final_response_counts,
+    weight_averaging_power,
+)
 from minrl.trainer.config.required_passes import needs_old_logprobs, needs_reference_model, uses_partial_scoring
 from minrl.trainer.config.sampling import problems_per_sampler_call
 from minrl.trainer.trial.forecast.memory import (
@@ -109,7 +114,7 @@ def estimate_trial_flops(
     problems, final = count_eval_problems(config, heldout)
     scored = min(problems, eval_config.score_problems or problems)
     passes_per_eval = eval_config.k * (problems + scored * _count_eval_passes(config))
-    final_responses = final * sum(list_final_response_counts(eval_config))
+    final_responses = final * count_final_responses(eval_config)
     flops_per_response = work.sample_flops / work.responses
     return config.trainer.steps * work.flops, (
         count_planned_evaluations(config) * passes_per_eval + final_responses
@@ -120,7 +125,7 @@ def eval_share_of_responses(config: TrialConfig, heldout: int | None) -> float:
     """The share of a trial's responses that its evaluations sample."""
     eval_config = config.evaluation
     problems, final = count_eval_problems(config, heldout)
-    final_responses = final * sum(list_final_response_counts(eval_config))
+    final_responses = final * count_final_responses(eval_config)
     responses = count_planned_evaluations(config) * problems * eval_config.k + final_responses
     trained = config.trainer.steps * sum(sampler_batch_sizes(config)) * config.rollout.n
     return responses / (responses + trained)
@@ -210,12 +215,15 @@ def estimate_times(
     problems, final_problems = count_eval_problems(config, heldout)
     scored = min(problems, eval_config.score_problems or problems) * eval_config.k * _count_eval_passes(config)
     evaluation = time_to_sample(problems * eval_config.k) + scored * work.sample_flops / work.responses / speed
-    per_policy = []
-    for k in list_final_response_counts(eval_config):
+
+    def time_to_evaluate(k: int) -> float:
         batch_size = problems_per_sampler_call(config, k)
         final_batches = [min(batch_size, final_problems - start) for start in range(0, final_problems, batch_size)]
-        per_policy.append(sum(time_to_sample(count * k) for count in final_batches))
-    final = sum(per_policy, 0.0)
+        return sum(time_to_sample(count * k) for count in final_batches)
+
+    per_policy = [time_to_evaluate(k) for k in list_final_response_counts(eval_config)]
+    greedy = count_greedy_responses(eval_config) * time_to_evaluate(1)
+    final = sum(per_policy, 0.0) + greedy
     sample = sum(time_to_sample(count * config.rollout.n) for count in sampler_batch_sizes(config))
     # With a small model, a pass takes as long as Python needs to call its layers. A backward pass takes twice as long.
     tokens = work.tokens / config.trainer.updates_per_step / config.engine.ranks
@@ -224,7 +232,9 @@ def estimate_times(
     score = max(work.score_flops / speed, launch_seconds)
     update = max(work.update_flops / speed, 3 * launch_seconds)
     trial = config.trainer.steps * (sample + score + update) + count_planned_evaluations(config) * evaluation + final
-    return TimeEstimate(sample, score, update, evaluation, final, 0.0, trial, base=max(per_policy, default=0.0))
+    return TimeEstimate(
+        sample, score, update, evaluation, final, 0.0, trial, base=max(per_policy, default=0.0) + greedy
+    )
 
 
 def achieved_flops_per_second(device: Accelerator, shape: DecoderShape) -> float:
