@@ -255,6 +255,7 @@ TAG_FILE_TAGS = "minrl.file_tags"  # JSON object: the tags that came from the sw
 TAG_PAGE_VERSION = "minrl.page"  # checksum of what the run's page was last made from
 TAG_VERDICT, TAG_NOTES = "minrl.verdict", "minrl.notes"  # of a sweep
 SCORE_PERCENT = "held-out accuracy"  # only in MLflow: `minrl.core.run_score`, in percent
+MEAN_SCORE_RESULT = "held-out score"  # the same for runs whose result is their mean score, in the reward's unit
 TAG_KIND = "minrl.kind"  # "sweep" or "trial"
 TAG_SWEEP = "minrl.sweep"
 TAG_VARIANT = "minrl.variant"
@@ -418,7 +419,7 @@ def timing_key(phase: str) -> str:
 
 def is_page_metric(key: str) -> bool:
     """Whether minrl adds this metric to a run only for MLflow's pages."""
-    return key == SCORE_PERCENT or _SYSTEM_METRIC.fullmatch(key) is not None
+    return key in (SCORE_PERCENT, MEAN_SCORE_RESULT) or _SYSTEM_METRIC.fullmatch(key) is not None
 
 
 def is_reserved_tag(key: str) -> bool:
