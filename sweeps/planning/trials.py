@@ -31,7 +31,7 @@ from minrl.trainer.config.preset_files import PRESET_GROUPS, precompose_algorith
 from minrl.trainer.config.run_names import RunDescription, format_run_descriptions
 from minrl.trainer.config.schema import START_FROM_KEY, TRUNKS_KEY, find_trunk_references
 from minrl.trainer.config.trunks import NO_FORKS, ForkPlan, embed_trunk_configs, is_inherited_from_trunk
-from minrl.trainer.config.unused_settings import find_unused_settings, reject_unused_overrides
+from minrl.trainer.config.unused_settings import find_unused_axes, reject_unused_overrides, warn_unused_in_all
 from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
 from minrl.trainer.records.directory import TrialIdentity
 from minrl.trainer.records.plan import PLAN_COPY as PLAN_COPY
@@ -183,6 +183,7 @@ def _build_grid_cells(
     precompose_algorithms(
         override.removeprefix("algorithm=") for overrides in spec.variants.values() for override in overrides
     )
+    by_variant: dict[str, list[TrialConfig]] = defaultdict(list)
     for variant, overrides in spec.variants.items():
         for values in itertools.product(*spec.axes.values()):
             axes = dict(zip(spec.axes, values, strict=True))
@@ -191,7 +192,7 @@ def _build_grid_cells(
                 configs = compose_for_seeds([*common, *overrides, *axis_overrides, *settings], seeds)
                 config = configs[seeds[0]]  # seeds differ in nothing that is checked
                 # An axis that nothing reads would change nothing.
-                reject_unused_overrides(list(spec.axes), find_unused_settings(config))
+                reject_unused_overrides(list(spec.axes), find_unused_axes(config))
                 _check_or_collect_missing(
                     partial(check_task_code_allowed, config.task, spec.allowed_code, spec.folder), missing
                 )
@@ -200,7 +201,10 @@ def _build_grid_cells(
                     _check_or_collect_missing(partial(check, config), missing)
             except ConfigError as error:
                 raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
+            by_variant[variant].append(config)
             yield _GridCellConfigs(variant, axes, configs)
+        warn_unused_in_all(overrides, by_variant[variant])
+    warn_unused_in_all([*spec.overrides, *spec.axes], list(itertools.chain(*by_variant.values())))
 
 
 def _resolve_variant_references(spec: SweepSpec, cells: list[_GridCellConfigs]) -> list[_GridCellConfigs]:

@@ -11,9 +11,9 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from minrl.core.errors import ConfigError
 from minrl.core.former import print_note_once
-from minrl.trainer.config.choices import GeneratorBackend, Schedule
+from minrl.trainer.config.choices import GeneratorBackend, Normalize, Objective, Rejected, Reward, Schedule, Sign
 from minrl.trainer.config.compose import override_key
-from minrl.trainer.config.schema import REWARD_SETTINGS, TrialConfig, is_pretrained
+from minrl.trainer.config.schema import REWARD_SETTINGS, AlgorithmConfig, TrialConfig, is_pretrained
 
 _NOT_TRAINED = "no policy is trained, so leave it out"
 _NOT_SCHEDULED = "it is for the scheduler of `minrl sweep`, so leave it out"
@@ -64,6 +64,11 @@ UNUSED_BY_BASE: UnusedSettings = {
 
 def find_unused_settings(config: TrialConfig) -> UnusedSettings:
     """The settings that have no effect in this configuration."""
+    return {**find_unused_axes(config), **_find_unused_by_task(config), **_find_unused_by_algorithm(config)}
+
+
+def find_unused_axes(config: TrialConfig) -> UnusedSettings:
+    """The settings without effect that a sweep must not have as an axis. The others may matter in another variant."""
     unused: dict[str, str | None] = {}
     if is_pretrained(config.model):
         effective = [
@@ -91,6 +96,74 @@ def find_unused_settings(config: TrialConfig) -> UnusedSettings:
     if config.rollout.backend is not GeneratorBackend.vllm or config.resources.gpus <= 0:
         unused["rollout.gpu_memory_utilization"] = "it is the share of a GPU that vLLM takes, so leave it out"
     return unused
+
+
+def _find_unused_by_task(config: TrialConfig) -> UnusedSettings:
+    task, unused = config.task, dict[str, str]()
+    if task.reward is not None and task.correct_by == "task":
+        unused["task.correct_from"] = "with task.correct_by=task, the answer checker decides what is correct"
+    if ":" in task.name:  # a custom task may use any of the others
+        return unused
+    if task.name != "math":
+        unused |= dict.fromkeys(("task.clean", "task.clean_version"), "only task=math cleans data files")
+    elif not task.clean:
+        unused["task.clean_version"] = "nothing is cleaned: set task.clean=true, too"
+    if task.name not in ("math", "data"):
+        unused["task.group_lookalikes"] = "it is for data files, so leave it out"
+        return unused
+    if task.params.get("eval") and not config.evaluation.tuning:
+        unused["task.group_lookalikes"] = "no part of the training set is held out, so leave it out"
+    if task.reward is not None and task.correct_by != "task":
+        names = {"take", "checker", "expects", "tolerance", "time_limit_s", "processes"}
+        if task.name == "math":  # these values also change how references are read, or examples are written
+            names -= {name for name in names if task.params.get(name) in ("exact", "expression")}
+            names -= {"take"} if config.model.sft.steps else set()
+        advice = "it is for the answer checker, which task.reward replaces. To use both, set task.correct_by=task"
+        unused |= {f"task.params.{name}": advice for name in names}
+    return unused
+
+
+def _find_unused_by_algorithm(config: TrialConfig) -> UnusedSettings:
+    algorithm, unused = config.algorithm, dict[str, str]()
+    if algorithm.step is not None or algorithm.loss is not None:  # they may read any setting, and are checked when run
+        return {}
+    if not algorithm.kl_loss_coef:
+        unused["kl_loss_type"] = "there is no KL loss: set algorithm.kl_loss_coef, too"
+    if algorithm.objective is Objective.dpo:
+        unused |= dict.fromkeys(("reward", "positive_weight"), "DPO compares responses by their verdicts")
+    keeps_groups = algorithm.keep_all_correct and algorithm.keep_all_wrong and not algorithm.random_removal
+    if keeps_groups and algorithm.sign is Sign.both and algorithm.objective is not Objective.dpo:
+        unused |= dict.fromkeys(("rejected", "denominator"), "the algorithm rejects no response that has a score")
+    if config.trainer.updates_per_step == 1 and config.rollout.refresh_every == 1:
+        advice = "with one update in a step, the ratio is always 1: raise trainer.updates_per_step, too"
+        unused |= dict.fromkeys(("clip_ratio_low", "clip_ratio_high", "clip_ratio_c"), advice)
+    has_fixed_sign = algorithm.reward is not Reward.score and not algorithm.kl_reward_coef and not algorithm.advantage
+    if algorithm.sign is not Sign.both and has_fixed_sign and algorithm.normalize is Normalize.none:
+        unused |= _find_unused_with_one_sign(algorithm)
+    return {f"algorithm.{name}": advice for name, advice in unused.items()}
+
+
+def _find_unused_with_one_sign(algorithm: AlgorithmConfig) -> dict[str, str]:
+    """The settings for the responses that RAFT or NSR leaves out."""
+    if algorithm.sign is Sign.positive:
+        bounds, group_filter, side = ["clip_ratio_low", "clip_ratio_c"], "keep_all_wrong", "wrong"
+    else:
+        bounds, group_filter, side = ["clip_ratio_high"], "keep_all_correct", "correct"
+    names = [name for name in bounds if getattr(algorithm, name) is not None]  # null is needed to switch the clip off
+    if algorithm.rejected is not Rejected.resample:
+        names.append(group_filter)
+    return dict.fromkeys(names, f"it is for {side} responses, and algorithm.sign={algorithm.sign} trains on none")
+
+
+def warn_unused_in_all(overrides: Sequence[str], configs: Sequence[TrialConfig]) -> None:
+    """Prints a line for each override of the task or the algorithm that has no effect in any of these trials."""
+    first, *others = map(find_unused_settings, configs)
+    unused = {
+        key: advice
+        for key, advice in first.items()
+        if key.startswith(("task.", "algorithm.")) and all(other.get(key) for other in others)
+    }
+    warn_unused_overrides(overrides, unused)
 
 
 def reject_unused_overrides(overrides: Sequence[str], unused: UnusedSettings) -> None:

@@ -79,6 +79,8 @@ def load_task(config: TaskConfig) -> Task:
         task.clean_version = config.clean_version if config.clean else None
     if isinstance(task, SplittingTask):
         task.groups_lookalikes = config.group_lookalikes
+    if hasattr(task, "uses_checker"):
+        task.uses_checker = config.reward is None or config.correct_by == "task"
     if hasattr(task, "has_environment_reset") and (environment := load_environment_class(config)):
         task.has_environment_reset = hasattr(environment.cls, "reset")
     assert isinstance(task, Task)

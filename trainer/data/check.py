@@ -272,6 +272,6 @@ def _require_enough_problems(config: TrialConfig, task: Task, num_problems: int)
     if num_problems >= per_step:
         return
     message = f"{num_problems} training problems are fewer than rollout.prompts_per_step={per_step}: lower it"
-    if isinstance(task, CleaningTask):
+    if isinstance(task, CleaningTask) and config.task.name != "data":
         message += ". Copies of a question count once: raise rollout.n instead, or keep them with task=data"
     raise ConfigError(message)

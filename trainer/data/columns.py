@@ -38,6 +38,9 @@ CHOICE_ANSWER_COLUMNS = (
     (*column_detection.ANSWER_KEY_COLUMNS, "correct"),
     *column_detection.ANSWER_COLUMNS[1:],
 )
+# TRL and verl read `prompt`, and their files often keep the bare question next to it.
+RECIPE_QUESTION_COLUMNS = (("prompt",), *column_detection.QUESTION_COLUMNS)
+RECIPE_ANSWER_COLUMNS = ((column_detection.GROUND_TRUTH_COLUMN,), *column_detection.ANSWER_COLUMNS)
 
 Row = Mapping[str, Any]
 
@@ -363,14 +366,30 @@ def describe_missing_header(
     )
 
 
+def find_recipe_answer_columns(columns: Sequence[str], rows: Sequence[Row], settings: ColumnSettings) -> list[str]:
+    """All columns that may have the reference for a reward function."""
+    if settings.answer is not None:
+        return [str(settings.answer)]
+    if settings.choices is not None:
+        return find_answer_columns(columns, rows, settings)
+    return column_detection.find_candidate_columns(columns, RECIPE_ANSWER_COLUMNS)
+
+
 def fill_default_columns(
-    settings: ColumnSettings, source: str, columns: Sequence[str], rows: Sequence[Row]
+    settings: ColumnSettings, source: str, columns: Sequence[str], rows: Sequence[Row], is_recipe: bool = False
 ) -> ColumnSettings:
-    """Detects unset question and answer columns by their usual names. Raises `ConfigError` if unclear."""
-    candidates = {
-        "question": column_detection.find_candidate_columns(columns, column_detection.QUESTION_COLUMNS),
-        "answer": find_answer_columns([name for name in columns if name != settings.question], rows, settings),
-    }
+    """Detects unset question and answer columns by their usual names. Raises `ConfigError` if unclear.
+
+    With `is_recipe`, the columns that TRL and verl read come first, and an unclear answer stays unset.
+    """
+    usual_names = RECIPE_QUESTION_COLUMNS if is_recipe else column_detection.QUESTION_COLUMNS
+    candidates = {"question": column_detection.find_candidate_columns(columns, usual_names)}
+    if not is_recipe:
+        candidates["answer"] = find_answer_columns(
+            [name for name in columns if name != settings.question], rows, settings
+        )
+    elif len(answers := find_recipe_answer_columns(columns, rows, settings)) == 1:
+        candidates["answer"] = answers
     values = settings.explicit_values
     for key, names in candidates.items():
         if key in values:

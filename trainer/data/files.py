@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cache
+from functools import cache, cached_property
 from itertools import islice
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from minrl.core.errors import ConfigError
 from minrl.core.tables import open_table
@@ -28,13 +28,23 @@ from minrl.trainer.data.column_detection import (
     is_numeric_answer,
     is_parsed_as_list,
     parse_chat_prompt,
+    parse_messages,
     read_last_user_message,
     strip_format_instruction,
     uses_decimal_commas,
     warn_if_total_row,
 )
 from minrl.trainer.data.column_report import ColumnReport, build_column_report
-from minrl.trainer.data.columns import DEFAULT_COLUMNS, SAMPLE_ROWS, ColumnSettings, RowReader, fill_default_columns
+from minrl.trainer.data.columns import (
+    DEFAULT_COLUMNS,
+    SAMPLE_ROWS,
+    ColumnSettings,
+    Row,
+    RowContent,
+    RowReader,
+    fill_default_columns,
+    find_recipe_answer_columns,
+)
 from minrl.trainer.data.prepared import (
     EXPRESSION,
     NUMBER,
@@ -43,6 +53,7 @@ from minrl.trainer.data.prepared import (
     SYSTEM_COLUMN,
     TURNS_COLUMN,
     PreparedProblem,
+    read_prepared_dataset,
 )
 from minrl.trainer.data.templates import is_template
 from minrl.trainer.models.templated_prompts import is_templated_prompt
@@ -55,6 +66,18 @@ def is_raw_data_file(path: Path, settings: ColumnSettings = DEFAULT_COLUMNS) -> 
     if settings.explicit_values and path.name != PROBLEMS_FILE:
         return path.is_file()
     return path.is_file() and not set(REQUIRED_COLUMNS) <= set(open_table(path).columns)
+
+
+def is_prepared_folder(path: Path) -> bool:
+    return (path / PROBLEMS_FILE).is_file()
+
+
+class FileRow(NamedTuple):
+    """A row with all its cells, for reward functions. `label` is such as "row 3"."""
+
+    label: str
+    cells: Row
+    content: RowContent
 
 
 class BadRow(NamedTuple):
@@ -72,6 +95,7 @@ class DataFile:
 
     `is_exact`: whether the references are the unchanged cells. `list_note` reports those that were read as lists.
     Questions are compared without their request for an answer format. `with_requests` has their whole texts, by id.
+    With `keeps_rows`, `rows` has the row of each problem, and `answer_columns` those that may have the reference.
     """
 
     path: Path
@@ -82,11 +106,22 @@ class DataFile:
     is_exact: bool = False
     list_note: str = ""
     with_requests: Mapping[str, str] = field(default_factory=dict)
+    keeps_rows: bool = False
+    rows: Sequence[FileRow] = ()
+    answer_columns: Sequence[str] = ()
+
+    @cached_property
+    def questions(self) -> dict[str, str]:
+        """The question of each problem, by id."""
+        return {problem.id: problem.prompt for problem in self.problems}
 
     def report_columns(self, roles: Mapping[str, Sequence[str]] | None = None) -> ColumnReport:
         assert self.reader is not None
         system = find_system_column(self.reader.columns)
-        report = build_column_report(self.reader, {"system message": [system] if system else [], **(roles or {})})
+        roles = {"system message": [system] if system else [], **(roles or {})}
+        if self.keeps_rows:
+            return build_column_report(self.reader, roles, "only for the reward function")
+        report = build_column_report(self.reader, roles)
         if not self.list_note:
             return report
         if self.reader.has_list_answers():
@@ -105,13 +140,20 @@ class DataFile:
 
 
 def read_data_file(
-    path: Path, expects: str | None = None, settings: ColumnSettings = DEFAULT_COLUMNS, is_exact: bool = False
+    path: Path,
+    expects: str | None = None,
+    settings: ColumnSettings = DEFAULT_COLUMNS,
+    is_exact: bool = False,
+    keeps_rows: bool = False,
 ) -> DataFile:
     """Reads a file. expects: what the user says that its questions ask for.
 
+    With `keeps_rows`, every row is a problem, with its white space and with the cell of its answer, which may be empty.
+    The path may then be a prepared folder, too.
+
     Raises `ConfigError` if it is unclear which columns to use, and if many rows lack a question or an answer.
     """
-    file = _read_rows(path, settings, is_exact)
+    file = _read_rows(path, settings, is_exact, keeps_rows)
     problems, bad_rows = file.problems, file.bad_rows
     if len(bad_rows) > MAX_LOST_SHARE * (len(problems) + len(bad_rows)):
         raise ConfigError(bad_rows[0].message)
@@ -119,7 +161,7 @@ def read_data_file(
         raise ConfigError(f"{path} has no rows below its header: add problems, or name another file")
     distinct = drop_exact_duplicates(problems)
     warn_if_total_row(path, distinct[-1].prompt)
-    if is_exact:
+    if is_exact or keeps_rows:
         return file
     numbers = set(filter(is_numeric_answer, {problem.answer for problem in problems}))
     non_numeric = [problem for problem in distinct if problem.answer not in numbers]
@@ -139,25 +181,41 @@ def read_data_file(
     return replace(file, bad_rows=bad_rows, expects=NUMBER)
 
 
-def open_row_reader(path: Path, settings: ColumnSettings) -> RowReader:
+def open_row_reader(path: Path, settings: ColumnSettings, keeps_rows: bool = False) -> RowReader:
     """A reader for a file. Columns that `settings` do not name are found by their usual names."""
-    table = open_table(path, has_header=settings.has_header)
-    first_rows = [row for _, row in islice(table.rows(), SCHEMA_SAMPLE_ROWS)]
-    columns = expand_nested_columns(table.columns, first_rows)
-    settings = fill_default_columns(settings, str(path), columns, first_rows)
-    return RowReader(str(path), columns, lambda: ((f"row {number}", row) for number, row in table.rows()), settings)
+    table = None if is_prepared_folder(path) else open_table(path, has_header=settings.has_header)
+
+    def read_rows() -> Iterator[tuple[str, Row]]:
+        if table is None:
+            for number, problem in enumerate(read_prepared_dataset(path), 1):
+                yield f"row {number}", _problem_to_cells(problem)
+            return
+        for number, row in table.rows():
+            yield f"row {number}", {column: row.get(column) for column in table.columns} if keeps_rows else row
+
+    first_rows = [row for _, row in islice(read_rows(), SCHEMA_SAMPLE_ROWS)]
+    columns = expand_nested_columns(list(first_rows[0]) if table is None else table.columns, first_rows)
+    settings = fill_default_columns(settings, str(path), columns, first_rows, is_recipe=keeps_rows)
+    return RowReader(str(path), columns, read_rows, settings)
 
 
-def _read_rows(path: Path, settings: ColumnSettings, is_exact: bool) -> DataFile:
+def _problem_to_cells(problem: PreparedProblem) -> dict[str, Any]:
+    """A row of a prepared set. Its prompt is a list of messages if it has earlier turns."""
+    cells = {name: getattr(problem, name) for name in REQUIRED_COLUMNS}
+    if problem.turns:
+        cells["prompt"] = [{"role": role, "content": text} for role, text in (*problem.turns, ("user", problem.prompt))]
+    return cells | {"tolerance": problem.tolerance, "system": problem.system}
+
+
+def _read_rows(path: Path, given: ColumnSettings, is_exact: bool, keeps_rows: bool) -> DataFile:
     """The rows that have a question and an answer, and the others."""
-    has_settings = bool(settings.explicit_values)
-    reader = open_row_reader(path, settings)
+    reader = open_row_reader(path, given, keeps_rows)
     settings, columns = reader.settings, reader.columns
     system = find_system_column(columns)
     solved = is_conversation_column(str(settings.question))
     # Stored trials have no settings for columns, and must keep their references.
-    unpack_lists = not is_exact and (not has_settings or reader.has_list_answers())
-    problems, bad_rows, unpacked, with_requests = [], [], {}, {}
+    unpack_lists = not is_exact and not keeps_rows and (not given.explicit_values or reader.has_list_answers())
+    problems, bad_rows, unpacked, with_requests, rows = [], [], {}, {}, []
     for row_label, row in reader.read_rows():
         content = reader.read(row_label, row)
         part = "question"
@@ -165,9 +223,7 @@ def _read_rows(path: Path, settings: ColumnSettings, is_exact: bool) -> DataFile
             chat = parse_chat_prompt(content.question, row.get(system) if system else None, solved=solved)
             question = chat.question if is_template(settings.question) else strip_format_instruction(chat.question)
             part = "answer"
-            reference = (
-                _exact_cell_text(content.answer) if is_exact else extract_reference(content.answer, unpack_lists)
-            )
+            reference = _read_reference(content.answer, is_exact, keeps_rows, unpack_lists)
         except TypeError as error:
             raise ConfigError(
                 f"{path}, {row_label}: {error}: correct the file, or set {settings.name(part)} to a column or a "
@@ -176,9 +232,17 @@ def _read_rows(path: Path, settings: ColumnSettings, is_exact: bool) -> DataFile
         if unpack_lists and is_parsed_as_list(content.answer):
             unpacked[row_label] = content.answer
         id = row_label.replace(" ", "-")
-        if chat.question and question != chat.question:
-            with_requests[id] = chat.question
-        if question and reference:
+        whole = (_find_unchanged_question(content.question) if keeps_rows else None) or chat.question
+        if whole and question != chat.question:
+            with_requests[id] = whole
+        elif question:
+            question = whole
+        if keeps_rows:
+            if content.fault or not question:
+                fault = content.fault or f"{path}, {row_label} has no question in {settings.question!r}"
+                raise ConfigError(f"{fault}: correct or remove the row")
+            rows.append(FileRow(row_label, row, content))
+        if question and (reference or keeps_rows):
             problems.append(PreparedProblem(id, question, reference, "data", "data", "", chat.system, chat.turns))
         else:
             missing = "answer" if question else "question"
@@ -189,7 +253,23 @@ def _read_rows(path: Path, settings: ColumnSettings, is_exact: bool) -> DataFile
             message = f"{fault}: set {settings.name(missing)} to another column, {_suggest_prepare_command(path)}"
             bad_rows.append(BadRow(f"no_{missing}", id, reference or cell, message))
     list_note = describe_list_answers(unpacked) if unpacked else ""
-    return DataFile(path, problems, bad_rows, EXPRESSION, reader, is_exact, list_note, with_requests)
+    answers = find_recipe_answer_columns(columns, [row.cells for row in rows[:SCHEMA_SAMPLE_ROWS]], given)
+    return DataFile(
+        path, problems, bad_rows, EXPRESSION, reader, is_exact, list_note, with_requests, keeps_rows, rows, answers
+    )
+
+
+def _read_reference(cell: object, is_exact: bool, keeps_rows: bool, unpack_lists: bool) -> str:
+    if keeps_rows:
+        return "" if cell is None else str(cell).encode(errors="replace").decode()
+    return (_exact_cell_text(cell) if is_exact else extract_reference(cell, unpack_lists)) or ""
+
+
+def _find_unchanged_question(cell: object) -> str | None:
+    """The question with the white space around it, which matters for a text that the model continues."""
+    if isinstance(cell, str) and parse_messages(cell) is None:
+        return cell.encode(errors="replace").decode()
+    return read_last_user_message(cell)
 
 
 def _exact_cell_text(cell: object) -> str | None:

@@ -14,12 +14,14 @@ from minrl.trainer.custom_code.task_protocols import AnsweringTask
 from minrl.trainer.rollout import Group, Verdict
 
 
-def majority_vote_accuracy(task: AnsweringTask, groups: Sequence[Group]) -> float:
+def majority_vote_accuracy(task: AnsweringTask, groups: Sequence[Group]) -> float | None:
     """The share of problems whose most frequent answer is right.
 
     Responses without an answer do not vote. A problem without any vote is not solved. If several answers have the most
-    votes, the one that was sampled first counts.
+    votes, the one that was sampled first counts. None if the task does not know the form of the answers.
     """
+    if not getattr(task, "reads_answers", True):
+        return None
     return sum(_is_majority_correct(task, group) for group in groups) / len(groups)
 
 

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
-from minrl.core.files import parse_user_path
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.task_loading import data_paths, load_task, task_module_name
 
@@ -21,9 +18,7 @@ def has_formerly_dropped_messages(config: TrialConfig) -> bool:
         case "trainer.tasks.math":
             from minrl.trainer.data.files import has_chat_context  # here, because it brings pyarrow
 
-            heldout = params.get("eval") or ()
-            paths = [params.get("train"), *(heldout.values() if isinstance(heldout, Mapping) else heldout)]
-            files = [parse_user_path(path, "task.params") for path in paths if path and isinstance(path, str)]
+            files = [file for name in ("train", "eval") for file in data_paths(config.task, name).values()]
             return any(has_chat_context(file.resolve()) for file in files if file.exists())
         case "trainer.tasks.data":
             from minrl.trainer.data.files import has_padded_user_message  # here, because it brings pyarrow

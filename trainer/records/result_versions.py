@@ -130,6 +130,19 @@ def _had_changed_prompts(settings: Settings) -> bool:
     return had_other_prompts(task["name"], text, Path.cwd())
 
 
+def _had_other_data_settings(settings: Settings) -> bool:
+    """Whether a setting for data meant something else up to minrl 0.7, as far as the trial's data are here."""
+    task = settings.get("task", {})
+    params = task.get("params") or {}
+    if task.get("name") == "math":
+        return params.get("chat", True) is None
+    if task.get("name") != "data" or (params.get("system") is None and not params.get("instruction")):
+        return False
+    from minrl.trainer.data.former_prompts import has_text_that_settings_replace  # only here, because it brings pyarrow
+
+    return has_text_that_settings_replace(json.dumps(params, default=str), Path.cwd())
+
+
 def _may_have_mixed_sequences(settings: Settings) -> bool:
     if not settings.get("resources", {}).get("gpus") or settings.get("engine", {}).get("attention") == "sdpa":
         return False
@@ -203,6 +216,11 @@ RESULTS_VERSIONS = (
         "c84a2f61e09b57d3",
         "prompts keep their request for an answer format and their backslashes, and templates read cells correctly",
         applies=_had_changed_prompts,
+    ),
+    ResultsVersion(
+        "1e7a94c3b6f20d85",
+        "task.params.system, instruction and chat mean the same with and without a reward function",
+        applies=_had_other_data_settings,
     ),
 )
 

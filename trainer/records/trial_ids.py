@@ -376,7 +376,10 @@ def _hash_row_changes(config: TaskConfig, hashed_params: Mapping[str, Any], tuni
 
     Empty if there are none, so that sound files keep their ids.
     """
-    cleans = config.clean and reads_raw_data_file(config)
+    # Only the overlap with held-out sets changes the rows of the task `data`.
+    keeps_rows = canonical_task_name(config.name) == "data"
+    may_drop_rows = bool(config.params.get("eval")) if keeps_rows else config.clean
+    cleans = may_drop_rows and reads_raw_data_file(config)
     splits = config.group_lookalikes and bool(config.params.get("train")) and (tuning or not config.params.get("eval"))
     if not cleans and not splits:
         return {}

@@ -42,7 +42,6 @@ OPENRLHF_ADVICE = (
     "OpenRLHF's form, whose `queries` begin with the prompt. minrl passes responses alone: rename `queries` to "
     "`completions` and `labels` to the column of answers, and return a list of numbers (docs/reference/rewards.md)"
 )
-NO_REWARD_MESSAGE = "task data has no answer checker: add task.reward=FILE.py:FUNCTION, or use task=math"
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +67,7 @@ class RewardRow:
 
 @runtime_checkable
 class TaskWithRows(Protocol):
-    """A task whose problems have more columns than a `Problem` holds, and that has no answer checker."""
+    """A task whose problems have more columns than a `Problem` holds."""
 
     def reward_row(self, problem: Problem) -> RewardRow: ...
 

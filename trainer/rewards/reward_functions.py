@@ -25,10 +25,8 @@ from minrl.trainer.custom_code.return_values import is_finite_number, to_float_o
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.rewards.correctness import RewardGrade, decide_verdict
 from minrl.trainer.rewards.reward_arguments import (
-    NO_REWARD_MESSAGE,
     RewardFunction,
     RewardRow,
-    TaskWithRows,
     build_reward_rows,
 )
 from minrl.trainer.rollout import Graded, Problem, Rollout
@@ -61,12 +59,8 @@ class TrainerState:
 def check_reward_functions(task: Task, config: TaskConfig) -> None:
     """Raises `ConfigError` if the functions do not fit the settings or the columns. Calls none of them."""
     if config.reward is None:
-        if isinstance(task, TaskWithRows):
-            raise ConfigError(NO_REWARD_MESSAGE)
         return
     functions = load_reward_functions(config)
-    if task_decides_correctness(config) and isinstance(task, TaskWithRows):
-        raise ConfigError("task.correct_by=task needs an answer checker, and task data has none: use task=math")
     problems = list({problem.split_set: problem for problem in task.heldout()}.values())
     for problem in problems:
         for function in functions:

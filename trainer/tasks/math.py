@@ -1,4 +1,4 @@
-r"""Competition mathematics from datasets, graded by `trainer.rewards.answers`.
+r"""Problems from data files and prepared sets. Without a reward function, `trainer.rewards.answers` grades them.
 
     prompt    What is $1+1$?
               Let's think step by step and output the final answer within \boxed{}.
@@ -41,20 +41,18 @@ from minrl.trainer.data.extra_columns import (
     pair_with_solutions,
     suggest_grouping,
 )
-from minrl.trainer.data.files import drop_exact_duplicates, is_raw_data_file, read_data_file
+from minrl.trainer.data.files import DataFile, drop_exact_duplicates
 from minrl.trainer.data.heldout_sample import select_default_heldout
 from minrl.trainer.data.multiple_choice import reduce_to_letter
 from minrl.trainer.data.prepared import (
     DEFAULT_INSTRUCTION,
     PreparedProblem,
     is_tolerance,
-    read_answer_type,
-    read_manifest,
     read_prepared_dataset,
-    require_prepared_file,
     was_excluded,
 )
 from minrl.trainer.data.reference_checks import check_reference_answers
+from minrl.trainer.data.source import DataSource
 from minrl.trainer.models.templated_prompts import describe_templated_prompts, is_templated_prompt
 from minrl.trainer.rewards.answers import CheckerKind, Expects, ExtractionRule, Reference
 from minrl.trainer.rewards.answers.canonical import canonicalize_answer
@@ -75,16 +73,18 @@ class MathTask:
     TEMPLATE_FILES = ("question_file",)
     heldout_is_mixed = True
     groups_lookalikes = True
+    keeps_rows = False  # see `DataTask`
+    uses_checker = True  # `load_task` sets it: False if reward functions decide everything
     cleans_files = True  # `load_task` sets it from `task.clean`
     clean_version: int | None = EXACT_CLEANING  # None with ``task.clean=false``
 
     def __init__(
         self,
-        train: str,
-        eval: Mapping[str, str] | Sequence[str] = (),
+        train: str | None = None,
+        eval: Mapping[str, str] | Sequence[str] | str = (),
         instruction: str = DEFAULT_INSTRUCTION,
         system: str | None = None,
-        chat: bool = True,
+        chat: bool | None = True,
         take: str = ExtractionRule.last_box,
         expects: str | None = None,
         tolerance: str = "",
@@ -104,8 +104,9 @@ class MathTask:
 
         - `eval`: held-out sets by name, or a list of folders, whose names are then used. Without it, a part of `train`
           is held out.
-        - `instruction`: appended to each question
-        - `chat`: whether prompts are messages for the model's chat template, or plain text to continue
+        - `instruction`: appended to each question. It replaces a known request for an answer format.
+        - `chat`: whether prompts are messages for the model's chat template, or plain text to continue. With None,
+          texts get the model's template if it has one, and stay texts for reward functions.
         - `system`: the system message. It replaces those of the data, with a warning.
         - `take`: a `trainer.rewards.answers.ExtractionRule`
         - `expects`: a `trainer.rewards.answers.Expects`; None for what each dataset records
@@ -120,56 +121,53 @@ class MathTask:
 
         Raises `ConfigError` for unusable data.
         """
-        self._train = _parse_dataset_path("train", train)
-        self._eval = {name: _parse_dataset_path(f"eval {name}", path) for name, path in parse_eval_sets(eval).items()}
-        shared = ColumnSettings(question, answer, choices, answer_format).with_question_file(question_file)
-        paths = self._settings = self._assign_to_paths(assign_column_settings(shared, columns, self._eval))
         self._is_exact = _parse_enum_setting("checker", checker, CheckerKind) is CheckerKind.exact
         if self._is_exact and (expects or tolerance):
             setting = f"expects={expects}" if expects else f"tolerance={tolerance}"
             raise ConfigError(f"checker=exact compares texts, so {setting} has no effect: leave one out")
-        self._raw = {
-            path: read_data_file(path, expects, paths[path], self._is_exact)
-            for path in paths
-            if is_raw_data_file(path, paths[path])
-        }
-        for path in paths:
-            if path not in self._raw:
-                require_prepared_file(path)
-        if not chat and system is not None:
+        if chat is not None and not chat and system is not None:
             raise ConfigError("system is a part of a chat: set system=null, or chat=true")
+        self._expects = None if expects is None else _parse_enum_setting("expects", expects, Expects)
+        shared = ColumnSettings(question, answer, choices, answer_format).with_question_file(question_file)
+        self._open_sources(train, parse_eval_sets(eval), shared, columns)
         if time_limit_s <= 0 or processes < 1:
             raise ConfigError("time_limit_s must be above 0 and processes at least 1: 3.0 and 2 are usual")
-        require_math_verify()
+        if not self.keeps_rows:
+            require_math_verify()
         self._take = _parse_enum_setting("take", take, ExtractionRule)
-        if self._take is ExtractionRule.last_number and any(map(self._has_choices, paths)):
+        if self._take is ExtractionRule.last_number and any(source.has_choices for source in self._sources):
             raise ConfigError("take=last_number cannot read the letter of a choice: write last_box or last_line")
         self._lettered: set[str] = set()  # the ids of problems with choices
-        self._expects = None if expects is None else _parse_enum_setting("expects", expects, Expects)
         if tolerance and not is_tolerance(tolerance):
             raise ConfigError(f"tolerance={tolerance!r} is none: write 0.1 for a distance, 2% for a share, '' for none")
         self._tolerance, self._processes = tolerance, processes
         self._training: dict[bool, list[Problem]] = {}  # by `groups_lookalikes`
         self._notes: list[str] = []
         self._held: dict[bool, list[Problem]] = {}  # by `groups_lookalikes`
-        self._prepared: dict[Path, list[PreparedProblem]] = {}
-        self._known: dict[tuple[Path, str | None], list[Problem]] = {}
+        self._prepared: dict[DataSource, list[PreparedProblem]] = {}
+        self._known: dict[tuple[DataSource, str | None], list[Problem]] = {}
         self._instruction = instruction
         self._system = system
-        self._chat = chat
+        self._chat = None if chat is None else bool(chat)
         self._solution, self._group_by = solution, group_by
         uses_math_verify = checker == CheckerKind.math_verify
         self._pool = CheckerPool(
             processes, time_limit_s, worker=MATH_VERIFY_SCRIPT if uses_math_verify else CHECKER_SCRIPT
         )
 
+    @property
+    def reads_answers(self) -> bool:
+        """Whether `answer` finds what a response is graded by."""
+        return self.uses_checker or not self.keeps_rows
+
     def train(self) -> Sequence[Problem]:
-        """The training problems, in the dataset's order. Raises `ConfigError` if a held-out question is among them."""
+        """The training problems, in the dataset's order, without held-out questions."""
         is_grouped = self.groups_lookalikes and not self._eval
         if is_grouped not in self._training:
             self._training[is_grouped] = self._without_held_out()
-        if not self._training[is_grouped] and self._notes:
+        if not self._training[is_grouped]:
             causes = "; ".join(note.removeprefix(f"{self._train}: ") for note in self._notes)
+            causes = causes or "all rows have the same question, which is held out"
             if self._rows(self._train):
                 causes += ". To train on few problems, give a held-out set with other questions"
             raise ConfigError(f"no training problem remains in {self._train}: {causes}")
@@ -182,48 +180,50 @@ class MathTask:
     def describe_columns(self, is_rewarded: bool) -> tuple[list[str], list[str]]:
         """See `TaskWithColumns`."""
         lines, warnings = [], list[str]()
-        for path, settings in self._settings.items():
-            if report := self._report_columns(path):
+        for source in self._sources:
+            settings, file = source.settings, source.file
+            if report := self._report_columns(source):
                 lines.append(report.describe())
                 warnings += report.warnings
-            if (
-                path not in self._raw
-                and settings.explicit_values
-                and settings.explicit_values != _read_column_settings(path)
-            ):
+            if file is None and settings.explicit_values and settings.explicit_values != source.prepared_settings:
                 names = ", ".join(map(settings.name, settings.explicit_values))
-                (lines if self._raw else warnings).append(f"{path} is already prepared, so it ignores {names}")
-            rows = self._rows(path)
-            if self._instruction and path in self._raw and (whole := list(self._raw[path].with_requests.values())):
-                lines.append(f"{path}: {describe_removed_requests(whole)}. To keep it, set task.params.instruction=''")
+                has_files = any(other.file is not None for other in self._sources)
+                (lines if has_files else warnings).append(f"{source} is already prepared, so it ignores {names}")
+            rows = self._rows(source)
+            if self._instruction and file is not None and (whole := list(file.with_requests.values())):
+                lines.append(
+                    f"{source}: {describe_removed_requests(whole)}. To keep it, set task.params.instruction=''"
+                )
             template = str(settings.question)
-            if template != template.strip() and not any(map(_has_finished_prompt, rows[:1])):
-                lines.append(f"{path}: task=math removes the white space around each question. task=data keeps it")
-            warnings += self._check_format_request(rows[0], path, is_rewarded) if rows else []
+            if template != template.strip() and not self.keeps_rows and not any(map(_has_finished_prompt, rows[:1])):
+                lines.append(f"{source}: task=math removes the white space around each question. task=data keeps it")
+            warnings += self._check_format_request(rows[0], source, is_rewarded) if rows else []
             if not is_rewarded:
-                warnings += check_reference_answers(rows, str(path))
-                warnings += self._check_exact_references(path) if self._is_exact else []
+                warnings += check_reference_answers(rows, str(source))
+                warnings += self._check_exact_references(source) if self._is_exact else []
             if finished := [row for row in rows if _has_finished_prompt(row)]:
                 unused = {
                     "instruction": self._instruction != self._find_instruction(finished[0]),
                     "system": self._system is not None,
                 }
-                lines.append(describe_templated_prompts(path, len(finished), unused))
+                lines.append(describe_templated_prompts(source.path, len(finished), unused))
                 if not is_rewarded and self._take is ExtractionRule.last_box and "boxed" not in finished[0].prompt:
                     warnings.append(
-                        f"the prompts of {path} do not ask for \\boxed{{}}, but only that box is graded: for <answer> "
-                        "tags, set task.params.take=last_tag"
+                        f"the prompts of {source} do not ask for \\boxed{{}}, but only that box is graded: for "
+                        "<answer> tags, set task.params.take=last_tag"
                     )
         return lines + ([] if self._group_by else suggest_grouping(self._find_heldout_readers())), warnings
 
     def cleaned_away(self) -> list[list[str]]:
         """For each data file, the ids of the problems that are used only with cleaning, or only without it."""
         changed = []
-        for path, file in self._raw.items():
-            kept_ids = {row.id for row in self._rows(path)}
-            if path == self._train and self._eval and self.cleans_files:
+        for source in self._sources:
+            if source.file is None:
+                continue
+            kept_ids = {row.id for row in self._rows(source)}
+            if source is self._training_source and self._eval and self.cleans_files:
                 kept_ids = {problem.id for problem in self._without_held_out()}
-            changed.append(sorted(kept_ids ^ {row.id for row in drop_exact_duplicates(file.problems)}))
+            changed.append(sorted(kept_ids ^ {row.id for row in drop_exact_duplicates(source.file.problems)}))
         return changed
 
     def heldout(self) -> Sequence[Problem]:
@@ -232,7 +232,7 @@ class MathTask:
         Raises `ConfigError` if two sets get the same difficulty, as ``b_c`` in the set ``a`` and ``c`` in the set
         ``a_b`` do.
         """
-        problems = [problem for name, path in self._eval.items() for problem in self._problems(path, name)]
+        problems = [problem for name, source in self._eval.items() for problem in self._problems(source, name)]
         if not self._eval:
             problems = [
                 replace(problem, split_set=DEFAULT_HELDOUT_NAME, difficulty=DEFAULT_HELDOUT_NAME)
@@ -249,7 +249,8 @@ class MathTask:
                     f"the sets {owner} and {problem.split_set} both have a difficulty {problem.difficulty}: "
                     "give one of them another name in eval"
                 )
-        random.Random(derive_seed(0, "math", "heldout")).shuffle(problems)
+        if self.heldout_is_mixed:
+            random.Random(derive_seed(0, "math", "heldout")).shuffle(problems)
         return problems
 
     def supervision(self, seed: int) -> Iterator[tuple[Problem, str]]:
@@ -262,9 +263,9 @@ class MathTask:
 
     def check_solutions(self, is_rewarded: bool) -> list[str]:
         """See `TaskWithSolutions`."""
+        examples = self._list_examples()
         if self._solution is None:
             return ["fine-tuning teaches only the final answer: for solutions, set task.params.solution=COLUMN"]
-        examples = self._list_examples()
         notes = describe_missing_solutions(self.train(), examples)
         if not is_rewarded and (unreadable := [problem for problem, text in examples if not self._find(text)]):
             notes.append(
@@ -284,7 +285,9 @@ class MathTask:
             for (problem, _), answer in zip(pairs, answers, strict=True)
         ]
         to_check = [
-            (_make_reference(problem), answer) for (problem, _), answer in zip(pairs, answers, strict=True) if answer
+            (self._make_reference(problem), answer)
+            for (problem, _), answer in zip(pairs, answers, strict=True)
+            if answer
         ]
         verdicts = iter(_compare_texts(to_check) if self._is_exact else self._pool.check(to_check))
         return [next(verdicts) if answer else Verdict.unparsable for answer in answers]
@@ -303,49 +306,68 @@ class MathTask:
 
     def _find_heldout_readers(self) -> dict[str, RowReader]:
         sets = self._eval or {DEFAULT_HELDOUT_NAME: self._train}
-        return {name: reader for name, path in sets.items() if (reader := self._find_reader(path))}
+        return {name: source.reader for name, source in sets.items() if source.reader is not None}
 
-    def _find_reader(self, path: Path) -> RowReader | None:
-        return self._raw[path].reader if path in self._raw else None
-
-    def _report_columns(self, path: Path) -> ColumnReport | None:
-        if (reader := self._find_reader(path)) is None:
-            return read_column_report(path)
-        solution = None if path in self._eval.values() else self._solution
-        return self._raw[path].report_columns(list_extra_roles(reader, solution, self._group_by))
+    def _report_columns(self, source: DataSource) -> ColumnReport | None:
+        recorded = read_column_report(source.path) if source.is_prepared else None
+        if recorded is not None or source.file is None or source.reader is None:
+            return recorded
+        solution = None if source in self._eval.values() else self._solution
+        return source.file.report_columns(list_extra_roles(source.reader, solution, self._group_by))
 
     def _list_examples(self) -> list[Example]:
         if self._solution is None:
             return [(problem, f"The final answer is {self._form(problem.answer)}.") for problem in self.train()]
-        if (reader := self._find_reader(self._train)) is None:
+        if (reader := self._train.reader) is None:
             raise ConfigError(f"{self._train} is a prepared set, which has no solutions: give the data file itself")
         return pair_with_solutions(self.train(), reader, self._solution)
 
-    def _assign_to_paths(self, settings: Mapping[str, ColumnSettings]) -> dict[Path, ColumnSettings]:
-        """The settings of each dataset. An evaluation names a held-out set as the training set, too."""
-        held_out: dict[Path, ColumnSettings] = {}
-        for name, path in self._eval.items():
-            if held_out.setdefault(path, settings[name]) != settings[name]:
-                raise ConfigError(f"task.params.columns reads {path} in two ways: give {name} a copy of the file")
-        return {self._train: settings[TRAIN_SET_NAME]} | held_out
+    def _open_sources(
+        self, train: str | None, sets: Mapping[str, str], shared: ColumnSettings, columns: object
+    ) -> None:
+        """Reads the datasets. Sets with the same path and columns share one."""
+        if train is None and not sets:
+            raise ConfigError("no data is named: add task.params.train=FILE")
+        settings = assign_column_settings(shared, columns, sets)
+        sources: dict[tuple[Path, str], DataSource] = {}
 
-    def _check_exact_references(self, path: Path) -> list[str]:
+        def open_source(name: str, key: str, value: object) -> DataSource:
+            path = _parse_dataset_path(key, value)
+            source = DataSource(path, settings[name], self._expects, self._is_exact, self.keeps_rows)
+            return sources.setdefault((path, repr(settings[name].explicit_values)), source)
+
+        self._training_source = None if train is None else open_source(TRAIN_SET_NAME, "train", train)
+        self._eval = {name: open_source(name, f"eval {name}", path) for name, path in sets.items()}
+        # An evaluation names a held-out set as the training set, too, which the training set's columns may not fit.
+        heldout_paths = {source.path for source in self._eval.values()}
+        self._sources = [
+            source for source in sources.values() if source.path not in heldout_paths or source in self._eval.values()
+        ]
+        for source in self._sources:
+            source.require_readable()
+
+    @property
+    def _train(self) -> DataSource:
+        if self._training_source is None:
+            raise ConfigError("no training data is named: add task.params.train=FILE")
+        return self._training_source
+
+    def _check_exact_references(self, source: DataSource) -> list[str]:
         """Warnings about references that were changed, or that no response can match."""
         warnings = []
-        if path not in self._raw:
-            warnings.append(f"{path} was prepared for the maths checker: give checker=exact the original file")
-        if unmatchable := [
-            row for row in self._rows(path) if self._find(format_as_response(row.answer, self._take)) != row.answer
-        ]:
+        if source.is_prepared:
+            warnings.append(f"{source} was prepared for the maths checker: give checker=exact the original file")
+        rows = self._rows(source)
+        if unmatchable := [row for row in rows if self._find(format_as_response(row.answer, self._take)) != row.answer]:
             warnings.append(
-                f"{path}: take={self._take} cannot read the answer of {pluralize(len(unmatchable), 'row')}, such as "
+                f"{source}: take={self._take} cannot read the answer of {pluralize(len(unmatchable), 'row')}, such as "
                 f"{unmatchable[0].answer[:40]!r} in {unmatchable[0].id}. Set task.params.take=last_tag, and ask "
                 "for <answer> tags in task.params.instruction"
             )
         return warnings
 
-    def _has_choices(self, path: Path) -> bool:
-        return "choices" in (self._settings[path].explicit_values if path in self._raw else _read_column_settings(path))
+    def _make_reference(self, problem: Problem) -> Reference:
+        return Reference(problem.answer, Expects(problem.expects or Expects.expression), problem.tolerance)
 
     def _find_instruction(self, row: PreparedProblem) -> str:
         """The instruction to append to a row's prompt.
@@ -355,29 +377,31 @@ class MathTask:
         """
         return (
             ""
-            if (self._chat or self._instruction == DEFAULT_INSTRUCTION) and _has_finished_prompt(row)
+            if (self._chat is not False or self._instruction == DEFAULT_INSTRUCTION) and _has_finished_prompt(row)
             else self._instruction
         )
 
-    def _build_prompt(self, row: PreparedProblem, path: Path) -> str:
+    def _build_prompt(self, row: PreparedProblem, source: DataSource) -> str:
         """The question with the instruction. Without one, it keeps its own request for an answer format."""
         instruction = self._find_instruction(row)
-        whole = self._raw[path].with_requests.get(row.id) if path in self._raw else None
-        if instruction or whole is None:
+        file = source.file
+        if instruction or file is None or row.id not in file.with_requests:
             return row.prompt + instruction
-        return row.prompt.removesuffix(strip_format_instruction(whole) or "") + whole
+        return row.prompt.removesuffix(file.questions[row.id]) + file.with_requests[row.id]
 
-    def _check_format_request(self, row: PreparedProblem, path: Path, is_rewarded: bool) -> list[str]:
+    def _check_format_request(self, row: PreparedProblem, source: DataSource, is_rewarded: bool) -> list[str]:
         """A warning if a question's own request for an answer format does not fit the instruction or the grading."""
         instruction = self._find_instruction(row)
-        question = self._build_prompt(row, path).removesuffix(instruction)
+        question = self._build_prompt(row, source).removesuffix(instruction)
         if strip_format_instruction(question) == question:
             return []
         if instruction:
-            return [f"{path}: the question and task.params.instruction both ask for an answer format: remove one"]
+            return [f"{source}: the question and task.params.instruction both ask for an answer format: remove one"]
         if is_rewarded or self._take is not ExtractionRule.last_box or "boxed" in question:
             return []
-        return [f"{path}: the question asks for another answer format, but only a box is graded: set task.params.take"]
+        return [
+            f"{source}: the question asks for another answer format, but only a box is graded: set task.params.take"
+        ]
 
     def _form(self, answer: str) -> str:
         return f"\\boxed{{{answer}}}" if self._take is ExtractionRule.last_box else answer
@@ -385,54 +409,64 @@ class MathTask:
     def _find(self, response: str) -> str | None:
         return extract_answer(response, self._take)
 
-    def _problems(self, path: Path, split_set: str | None) -> list[Problem]:
-        if (path, split_set) not in self._known:  # a dataset is needed several times, but read and hashed only once
-            self._known[path, split_set] = self._read(path, split_set)
-        return self._known[path, split_set]
+    def _problems(self, source: DataSource, split_set: str | None) -> list[Problem]:
+        if (source, split_set) not in self._known:  # a dataset is needed several times, but read and hashed only once
+            self._known[source, split_set] = self._read(source, split_set)
+        return self._known[source, split_set]
 
     def _held_back(self) -> Sequence[Problem]:
         """A tenth of the training set, at most 500 problems, for evaluation if there is no held-out set."""
         if self.groups_lookalikes not in self._held:
             problems = self._problems(self._train, None)
-            heldout_prompts = {problem.asked for problem in select_default_heldout(problems, self.groups_lookalikes)}
+            sample = select_default_heldout(self._list_heldout_candidates(problems), self.groups_lookalikes)
+            heldout_prompts = {problem.asked for problem in sample}
             self._held[self.groups_lookalikes] = [problem for problem in problems if problem.asked in heldout_prompts]
         return self._held[self.groups_lookalikes]
 
-    def _rows(self, path: Path) -> list[PreparedProblem]:
-        """The rows of a dataset, with the system message that the model gets."""
-        if path not in self._prepared:
-            rows = self._file_rows(path) if path in self._raw else read_prepared_dataset(path)
-            if self._system is not None:
-                rows = _replace_system_messages(rows, self._system, path)
-            self._prepared[path] = rows if self._chat else [_as_plain_text(row, path) for row in rows]
-        return self._prepared[path]
+    def _list_heldout_candidates(self, problems: Sequence[Problem]) -> Sequence[Problem]:
+        return problems
 
-    def _file_rows(self, path: Path) -> list[PreparedProblem]:
-        file = self._raw[path]
-        is_benchmark = path in self._eval.values()
+    def _rows_to_compare(self, source: DataSource, split_set: str | None) -> list[PreparedProblem]:
+        """The rows, as they are compared with those of other sets."""
+        return self._rows(source)
+
+    def _rows(self, source: DataSource) -> list[PreparedProblem]:
+        """The rows of a dataset, with the system message that the model gets."""
+        if source not in self._prepared:
+            rows = read_prepared_dataset(source.path) if source.file is None else self._file_rows(source, source.file)
+            if self._system is not None:
+                rows = _replace_system_messages(rows, self._system, source.path)
+            self._prepared[source] = [_as_plain_text(row, source.path) for row in rows] if self._chat is False else rows
+        return self._prepared[source]
+
+    def _file_rows(self, source: DataSource, file: DataFile) -> list[PreparedProblem]:
+        if self.keeps_rows:
+            return file.problems
+        is_benchmark = source in self._eval.values()
         if self.cleans_files:
             version = self.clean_version or EXACT_CLEANING
             cleaned = clean_file(file, self._expects or file.expects, is_benchmark, self._processes, version)
         else:
             cleaned = read_uncleaned(file, is_benchmark, keeps_repeats=self.clean_version == EXACT_CLEANING)
-        self._notes += [f"{path}: {note}" for note in cleaned.notes]
+        self._notes += [f"{source}: {note}" for note in cleaned.notes]
         return cleaned.problems
 
     def _without_held_out(self) -> list[Problem]:
-        """The training problems. Cleaning drops held-out questions from a file; other leaks are reported."""
-        rows = self._rows(self._train)
+        """The training problems. A file loses the held-out questions, and in a prepared set they are an error."""
+        rows = self._rows_to_compare(self._train, None)
         problems = self._problems(self._train, None)
         if not self._eval:
             heldout_ids = {problem.id for problem in self._held_back()}
             trained = [row for row in rows if row.id not in heldout_ids]
             self._note_lookalikes(trained, {DEFAULT_HELDOUT_NAME: [row for row in rows if row.id in heldout_ids]})
             return [problem for problem in problems if problem.id not in heldout_ids]
-        if self._train not in self._raw or not self.cleans_files:
+        if self._train.is_prepared:
             self._check_leaks(rows)
             return problems
-        sets = {name: self._rows(path) for name, path in self._eval.items()}
+        sets = {name: self._rows_to_compare(source, name) for name, source in self._eval.items()}
         cleaning_log = CleaningLog()
-        trained = list(drop_heldout_overlap(rows, sets, cleaning_log, self.clean_version or EXACT_CLEANING))
+        version = self.clean_version if self.cleans_files and not self.keeps_rows else None
+        trained = list(drop_heldout_overlap(rows, sets, cleaning_log, version or EXACT_CLEANING))
         for name, count in cleaning_log.counts.overlap.items():
             if count:
                 self._notes.append(f"{self._train}: left out, question of {name}: {pluralize(count, 'row')}")
@@ -443,7 +477,11 @@ class MathTask:
     def _check_leaks(self, rows: Sequence[PreparedProblem]) -> None:
         """Raises `ConfigError` for held-out questions among the rows. Those with other spacing only get a note."""
         # Comparing a million questions again with an excluded set would take a minute.
-        sets = {name: self._rows(path) for name, path in self._eval.items() if not was_excluded(path, self._train)}
+        sets = {
+            name: self._rows_to_compare(source, name)
+            for name, source in self._eval.items()
+            if not was_excluded(source.path, self._train.path)
+        }
         for name, heldout_rows in sets.items():
             index = QuestionIndex({name: heldout_rows}, EXACT_CLEANING)
             if num_leaked := sum(index.find_copy(row) is not None for row in rows):
@@ -458,36 +496,31 @@ class MathTask:
     ) -> None:
         self._notes += [f"{self._train}: {note}" for note in describe_lookalikes(trained, sets)]
 
-    def _read(self, path: Path, split_set: str | None) -> list[Problem]:
-        rows = self._rows(path)
-        expects = self._expects or (self._raw[path].expects if path in self._raw else read_answer_type(path))
+    def _read(self, source: DataSource, split_set: str | None) -> list[Problem]:
+        rows = self._rows(source)
+        expects = source.answer_type
         problems = [
             Problem(
                 id=row.id if split_set is None else f"{split_set}/{row.id}",
-                prompt=self._build_prompt(row, path),
+                prompt=self._build_prompt(row, source),
                 answer=row.answer,
                 split_set=split_set or row.source,
                 difficulty=row.difficulty if split_set in (None, row.difficulty) else f"{split_set}_{row.difficulty}",
                 system=row.system,
                 turns=row.turns,
-                chat=self._chat and not _has_finished_prompt(row),
+                chat=False if _has_finished_prompt(row) else self._chat,
                 expects=expects,
                 tolerance=row.tolerance or self._tolerance,
             )
             for row in rows
         ]
-        if self._has_choices(path):
+        if source.has_choices:
             self._lettered.update(problem.id for problem in problems)
         return problems
 
 
 def _has_finished_prompt(row: PreparedProblem) -> bool:
     return row.system is None and not row.turns and is_templated_prompt(row.prompt)
-
-
-def _read_column_settings(folder: Path) -> dict[str, Any]:
-    """The settings for columns with which a set was prepared."""
-    return dict((read_manifest(folder) or {}).get("column_settings", {}))
 
 
 def _replace_system_messages(rows: Sequence[PreparedProblem], system: str, path: Path) -> list[PreparedProblem]:
@@ -517,19 +550,15 @@ def _compare_texts(pairs: Sequence[tuple[Reference, str]]) -> list[Verdict]:
     return [Verdict.correct if answer == reference.text else Verdict.wrong for reference, answer in pairs]
 
 
-def _make_reference(problem: Problem) -> Reference:
-    return Reference(problem.answer, Expects(problem.expects or Expects.expression), problem.tolerance)
-
-
 def _parse_enum_setting(setting: str, value: str, enum_class: type[W]) -> W:
     if value not in list(enum_class):
         raise ConfigError(f"{setting}={value!r} is unknown: write {' or '.join(enum_class)}")
     return enum_class(value)
 
 
-def parse_eval_sets(sets: Mapping[str, str] | Sequence[str]) -> dict[str, str]:
+def parse_eval_sets(sets: Mapping[str, str] | Sequence[str] | str) -> dict[str, str]:
     if isinstance(sets, str):
-        raise ConfigError(f"eval={sets!r} is one text: write eval={{<name>: {sets}}}")
+        return {Path(sets).stem: sets}
     paths = dict(sets) if isinstance(sets, Mapping) else {Path(path).name: path for path in sets}
     if len(paths) < len(sets):
         raise ConfigError("two folders of eval have the same name: write eval={<name>: <folder>, ...}")
@@ -538,7 +567,5 @@ def parse_eval_sets(sets: Mapping[str, str] | Sequence[str]) -> dict[str, str]:
 
 def _parse_dataset_path(setting: str, path: object) -> Path:
     if not isinstance(path, str) or not path:
-        raise ConfigError(
-            f"{setting}={path!r} is not a prepared dataset: give task.params.{setting.replace(' ', '.')}=<folder>"
-        )
+        raise ConfigError(f"{setting}={path!r} must be the path of a data file or of a prepared set")
     return parse_user_path(path, f"task.params.{setting.replace(' ', '.')}")

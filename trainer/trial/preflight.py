@@ -155,10 +155,6 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
     if config.algorithm.reward is Reward.score and not (config.task.reward or isinstance(task, GradingTask)):
         raise ConfigError(f"algorithm.reward=score, but task {config.task.name} does not grade: {NO_SCORES_HINT}")
     check_reward_functions(task, config.task)
-    if config.task.reward is not None and config.algorithm.reward is not Reward.score:
-        print_note_once(
-            f"algorithm.reward={config.algorithm.reward} trains on right and wrong, not on the scores of task.reward"
-        )
     if not is_pretrained(config.model) and _needs_language_model(task):
         raise ConfigError(
             f"task {config.task.name} needs a language model, and the toy model only adds numbers: add "

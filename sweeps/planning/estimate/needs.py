@@ -15,6 +15,7 @@ from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.accelerators import MachineSpec
 from minrl.trainer.config.model import parse_variant_at_step
+from minrl.trainer.config.reward_choice import describe_trained_reward
 from minrl.trainer.config.setting_warnings import list_setting_warnings
 from minrl.trainer.trial.display.tables import build_estimate_table, format_byte_size
 from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate_gpu_memory_share, estimate_trial_resources
@@ -106,8 +107,20 @@ def count_expected_heldout(config: TrialConfig) -> int | None:
     return count_task_heldout_problems(config) or count_published_heldout(config.task)
 
 
+def describe_trained_rewards(trials: Sequence[PlannedTrial]) -> list[str]:
+    """A table of what the variants train on; empty if none has a reward function."""
+    if not any(trial.config.task.reward for trial in trials):
+        return []
+    variants: dict[str, dict[str, None]] = {}
+    for trial in trials:
+        variants.setdefault(describe_trained_reward(trial.config.algorithm), {})[trial.identity.variant] = None
+    return ["the variants train on:", *(f"  {', '.join(names)}: {text}" for text, names in variants.items())]
+
+
 def print_setting_warnings(trials: Sequence[PlannedTrial], console: Console) -> None:
-    """Prints warnings about the trials' settings, each once."""
+    """Prints warnings about the trials' settings, each once, after what the variants train on."""
+    for line in describe_trained_rewards(trials):
+        console.print(line, markup=False, highlight=False, soft_wrap=True)
     for line in dict.fromkeys(line for trial in trials for line in list_setting_warnings(trial.config)):
         print_warning(line, console)
     temperatures = {trial.config.rollout.temperature for trial in trials if trial.config.evaluation.temperature is None}

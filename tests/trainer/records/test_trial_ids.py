@@ -59,6 +59,7 @@ WITHOUT_EFFECT = {
     *("evaluation.final_k", "evaluation.final_problems", "evaluation.average_power"),  # after training
     "task.group_lookalikes",
     "evaluation.last_weights_k",
+    "evaluation.greedy",
     *("task.clean", "task.clean_version", "task.data"),  # they count through the data that they give
     *("task.concurrency", "task.timeout_s", "task.retries", "task.hang_timeout_s", "task.threshold_confirmed"),
     "task.scores_confirmed",

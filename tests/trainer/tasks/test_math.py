@@ -163,9 +163,10 @@ def test_a_held_out_question_in_the_training_set_is_rejected(paths: dict[str, st
 @pytest.mark.parametrize(
     ("params", "says"),
     [
-        ({"train": None}, "train=None is not a prepared dataset: give task.params.train=<folder>"),
+        ({"train": None, "eval": {}}, "task.params.train=FILE"),
+        ({"train": 7}, "train=7 must be the path"),
         ({"train": "nowhere"}, "there is no nowhere: make it with `minrl data prepare`"),
-        ({"eval": "math500"}, "write eval={<name>: math500}"),
+        ({"eval": "math500"}, "there is no math500"),
         ({"eval": {"math500": "nowhere"}}, "there is no nowhere"),
         ({"eval": ["a/math500", "b/math500"]}, "two folders of eval have the same name"),
         ({"chat": False, "system": "Be brief."}, "system is a part of a chat"),

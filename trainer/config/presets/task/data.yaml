@@ -1,4 +1,4 @@
-# The rows of your file as they are, for a reward function. It is the default if `task.reward` comes with data.
+# `math` with the rows of your file as they are, and no instruction. The default if `task.reward` comes with data.
 #
 #   task.reward=rewards.py:reward task.params.train=mine.jsonl
 # docs/reference/rewards.md explains the parameters.

@@ -1,0 +1,64 @@
+"""One dataset of a task: a data file or a prepared set, with the settings for its columns."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from minrl.trainer.data.columns import ColumnSettings, RowReader
+from minrl.trainer.data.files import DataFile, is_prepared_folder, is_raw_data_file, read_data_file
+from minrl.trainer.data.prepared import read_answer_type, read_manifest, require_prepared_file
+
+
+@dataclass(eq=False)
+class DataSource:
+    """A dataset, which is read on first use. The last three fields are those of `read_data_file`."""
+
+    path: Path
+    settings: ColumnSettings
+    expects: str | None
+    is_exact: bool
+    keeps_rows: bool
+
+    def __str__(self) -> str:
+        return str(self.path)
+
+    @cached_property
+    def file(self) -> DataFile | None:
+        """The rows as `settings` read them; None for a prepared set that is used as it was prepared."""
+        if is_raw_data_file(self.path, self.settings) or (
+            self.keeps_rows and (self.path.is_file() or is_prepared_folder(self.path))
+        ):
+            return read_data_file(self.path, self.expects, self.settings, self.is_exact, self.keeps_rows)
+        return None
+
+    def require_readable(self) -> None:
+        """Raises `ConfigError` for a dataset that cannot be used, and `MissingError` if there is none."""
+        if self.file is None:
+            require_prepared_file(self.path)
+
+    @property
+    def reader(self) -> RowReader | None:
+        return None if self.file is None else self.file.reader
+
+    @property
+    def is_prepared(self) -> bool:
+        return self.file is None or is_prepared_folder(self.path)
+
+    @property
+    def answer_type(self) -> str:
+        """What the questions ask for, unless the user has said it."""
+        return self.expects or (read_answer_type(self.path) if self.file is None else self.file.expects)
+
+    @property
+    def prepared_settings(self) -> dict[str, Any]:
+        """The settings for columns with which a set was prepared."""
+        return dict((read_manifest(self.path) or {}).get("column_settings", {}))
+
+    @property
+    def has_choices(self) -> bool:
+        if self.file is not None and self.settings.choices is not None:
+            return True
+        return self.is_prepared and "choices" in self.prepared_settings
