@@ -224,7 +224,8 @@ class TaskConfig:
     """After so many seconds, the model reads that its call took too long. With null, a call that exceeds
     `task.timeout_s` ends the trial."""
     clean: bool = False
-    """Clean data files as `minrl data prepare` does, unless there is a reward function. `task=math` sets it."""
+    """With `task=math`, which sets it: clean data files as `minrl data prepare` does. With a reward function, no
+    answers are tested."""
     clean_version: int = LOOSE_CLEANING
     """How cleaning compares questions. 2 compares their exact text; `task=math` and `task.clean=true` set it. 1 ignores
     spacing and case, as trials of minrl 0.5 do."""

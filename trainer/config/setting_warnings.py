@@ -7,6 +7,7 @@ from minrl.trainer.config.choices import Baseline, Dtype, Normalize, Objective, 
 from minrl.trainer.config.external_trainer import ProgramConfig
 from minrl.trainer.config.machine import describe_slow_bfloat16
 from minrl.trainer.config.model import LORA_LR_FACTOR
+from minrl.trainer.config.response_length import describe_short_responses
 from minrl.trainer.config.reward_choice import can_train_on_scores
 from minrl.trainer.config.schema import TrialConfig, is_pretrained
 
@@ -19,7 +20,7 @@ def list_setting_warnings(config: TrialConfig) -> list[str]:
     if config.program.command is not None:
         return _minimal_rl_warnings(config.program)
     lines = [describe_slow_bfloat16(config), _high_lr_warning(config), _sft_dtype_warning(config)]
-    lines += [_no_penalty_warning(config), _replaced_rewards_warning(config)]
+    lines += [_no_penalty_warning(config), _replaced_rewards_warning(config), describe_short_responses(config)]
     for name in ("instruction", "system"):
         text = config.task.params.get(name)
         if isinstance(text, str):

@@ -116,7 +116,7 @@ def test_a_trial_that_keeps_the_former_default_has_a_warning_and_its_id():
 
 
 def read_problems(*settings):
-    config = compose([*DATA, "rollout.prompts_per_step=2", *settings])
+    config = compose([*DATA, "rollout.prompts_per_step=4", *settings])
     task = load_task(config.task)
     data = check_data(config, task)
     return task, data, [sorted(str(problem.messages) for problem in part) for part in (data.training, task.heldout())]
