@@ -11,9 +11,12 @@ import torch
 import minrl
 from minrl.core import keys
 from minrl.trainer.config.compose import compose
+from minrl.trainer.evaluation.size import EvaluationSize
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
+from minrl.trainer.records.reevaluation import read_final_metrics
 from minrl.trainer.records.samples import read_samples
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from minrl.trainer.trial.reevaluate import reevaluate_trial
 from minrl.trainer.trial.run import run_trial
 from tests.trainer.step.conftest import flat, plain_model
 
@@ -110,6 +113,20 @@ def test_evaluations_play_the_same_episodes_within_their_own_limit(counter, tmp_
         turns = json.loads(row.turns)
         assert sum(turn["tokens"] for turn in turns) == len(row.token_ids)
         assert len(row.token_ids) + 3 * (len(turns) - 1) <= 14
+
+
+def test_the_greedy_result_has_whole_greedy_episodes(counter, runs):
+    """The score counts the characters of all turns, and the tool draws random numbers."""
+    (runs / "length.py").write_text("def f(response, episode):\n    return len(episode.transcript)\n")
+    settings = [*counter, "trainer.steps=1", f"task.reward={runs}/length.py:f", "task.correct_from=15"]
+    record = trained(settings, runs / "sweep" / "usual", runs / ".bases")
+    score = read_final_metrics(record)["averaged/all/greedy_score"]
+    assert score > len("[up(1)][1]")
+    allowed = ["counter_task", f"{runs}/length.py"]
+    greedy = ("evaluation.temperature=0", "evaluation.k=1", "evaluation.final_k=1")
+    reevaluate_trial(record.path, EvaluationSize(1, overrides=greedy), runs, allowed)
+    again = read_final_metrics(record)
+    assert again["averaged/all/score"] == again["averaged/all/greedy_score"] == score
 
 
 def test_evaluate_shows_and_writes_the_turns(counter, tmp_path, bases_dir, minrl):
