@@ -29,8 +29,8 @@ def test_evaluation_is_at_most_a_fifth_of_the_responses(scale, heldout, tmp_path
 
 
 def test_evaluation_share_at_the_papers_settings():
-    """61 evaluations with 16 responses and two with 64, against 300 steps of 4,096."""
-    evaluated = 1446 * (61 * 16 + 2 * 64)
+    """61 evaluations with 16 responses, two with 64 and one greedy response, against 300 steps of 4,096."""
+    evaluated = 1446 * (61 * 16 + 2 * 64 + 1)
     assert eval_share_of_responses(compose(["scale=paper_qwen_7b"]), 1446) == evaluated / (evaluated + 300 * 4096)
 
 
