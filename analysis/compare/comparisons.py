@@ -423,7 +423,7 @@ class Comparisons:
         of: the variants that are compared with `against`. None if it would help little, or if the evaluations are not
         recorded.
         """
-        if self.budget is not XAxis.step or not self.measure.is_share:  # only verdicts are recorded by problem
+        if self.budget is not XAxis.step:
             return None
         requests_and_values = (self._subtract_runs(self._select_runs(variant, against), STEADY_SCORE) for variant in of)
         for endpoint, group in groupby(requests_and_values, lambda pair: pair[0].endpoint):
@@ -432,8 +432,6 @@ class Comparisons:
 
     def width(self, of: str, against: str) -> WidthBreakdown | None:
         """What causes the width of the interval of held-out accuracy; None if this is not recorded."""
-        if not self.measure.is_share:
-            return None
         request, values = self._subtract_runs(self._select_runs(of, against), STEADY_SCORE)
         return self._widths.decompose(request.endpoint, values)
 

@@ -88,12 +88,10 @@ class ComparisonRequest:
         """The endpoint. Its description names the budget, unless it is the step."""
         if self.endpoint in PAIR_ENDPOINTS:
             return define_pair_endpoints(self.measure)[self.endpoint]
-        endpoint = name_k_of_pass(self.custom_endpoint or get_endpoint(self.endpoint, self.measure), self.logged_key)
-        return replace(endpoint, words=endpoint.words + self.budget.at_equal)
-
-    @property
-    def guessed_keys(self) -> tuple[str, ...]:
-        return ()
+        endpoint = self.custom_endpoint or get_endpoint(self.endpoint, self.measure)
+        named = name_k_of_pass(endpoint, self.logged_key)
+        words = endpoint.words.replace(endpoint.what, named.what)  # ``late held-out pass@4``
+        return replace(named, words=words + self.budget.at_equal)
 
     @property
     def compared_at(self) -> XAxis:

@@ -225,7 +225,8 @@ def _value_range(difference: PairedDifference) -> float | None:
 def _check_margin(requirement: Requirement, difference: PairedDifference) -> None:
     size, margin = _value_range(difference), requirement.margin
     if size is not None and abs(margin) >= size and difference.failure is None:
-        advice = f"write {margin / 100:g} for {abs(margin):g} points" if size == 1 else "choose a smaller one"
+        is_share = size == 1 and not difference.definition.is_mean_score
+        advice = f"write {margin / 100:g} for {abs(margin):g} points" if is_share else "choose a smaller one"
         reason = f"{requirement.metric} is between 0 and {size:g} here"
         raise ConfigError(f"--require '{requirement}' tests nothing, because {reason}: {advice}")
 

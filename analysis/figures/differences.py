@@ -65,6 +65,7 @@ from minrl.analysis.measures.statuses import describe_incomplete_cells
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, get_import_metadata, is_imported
 from minrl.analysis.runs.replicates import list_base_seeds
+from minrl.analysis.runs.settings import list_control_variants
 from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core.escapes import safe_figure_label
 from minrl.core.values import pluralize
@@ -130,7 +131,7 @@ def choose_baseline(runs: Runs, requested: str | None = None) -> str:
     """The baseline: `requested`, or else GRPO, the first variant of the sweep file, or the first in the legend.
 
     In an imported study, a variant that is called baseline, control or vanilla comes before GRPO, and the untrained
-    model comes after it. Variants without the headline metric are skipped.
+    model comes after it. Variants without the headline metric are skipped, and so are minrl's controls.
 
     Raises `ConfigError` if the runs lack the variant `requested`.
     """
@@ -151,7 +152,7 @@ def choose_baseline(runs: Runs, requested: str | None = None) -> str:
     preferred = [*controls, *grpo, find_untrained_variant(runs), declared_baseline, *planned]
     with use_appearance(Appearance()):  # the user's order must not change the baseline
         ordered = [str(name) for name in (*preferred, *map(parse_variant_name, get_series_styles(runs))) if name]
-    measured = _variants_with_main_metric(runs) if is_imported(runs) else present
+    measured = _variants_with_main_metric(runs) if is_imported(runs) else present - set(list_control_variants(runs))
     return next((name for name in ordered if name in measured), ordered[0])
 
 

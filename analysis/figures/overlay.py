@@ -22,7 +22,7 @@ from minrl.analysis.figures.panels import (
     split_curves_by_series,
 )
 from minrl.analysis.figures.ranges import add_off_axis_arrows, find_metric_axis_limits, pad_axis_range
-from minrl.analysis.figures.units import PERCENT
+from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.curves import compute_mean_curves
 from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.x_axis import XAxis
@@ -82,16 +82,17 @@ def add_dual_axis_panels(
     window, _ = choose_smoothing_window(runs)
     accuracies = compute_mean_curves(runs, accuracy.key, x, 1 if accuracy.markers else window)
     accuracy_name = "Held-out during training" if accuracy.markers else accuracy.title
+    unit = choose_display_unit(runs, accuracy.key, accuracy.unit)
     tables = [accuracies]
     for column, panel in enumerate((ENTROPY_PANEL, kl), start=1):
         table = compute_mean_curves(runs, panel.key, x, window)
-        for series, curve in split_curves_by_series(PERCENT.convert_table(accuracies), styles).items():
+        for series, curve in split_curves_by_series(unit.convert_table(accuracies), styles).items():
             figure.add_trace(make_mean_line_trace(curve, styles[series], series, "solid", accuracy.markers), 1, column)
         for series, curve in split_curves_by_series(table, styles).items():
             figure.add_trace(
                 make_mean_line_trace(curve, styles[series], series, SECONDARY_DASH), 1, column, secondary_y=True
             )
-        figure.update_yaxes(title_text=f"{accuracy_name}, {PERCENT.name}", row=1, col=column)
+        figure.update_yaxes(title_text=f"{accuracy_name}, {unit.name}", row=1, col=column)
         figure.update_yaxes(title_text=f"{panel.title}, {panel.unit}", **SECONDARY_AXIS_STYLE, row=1, col=column)
         if limits := find_metric_axis_limits(runs, panel.key, table):
             y_range = pad_axis_range(limits, from_zero=True)

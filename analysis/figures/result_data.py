@@ -40,6 +40,7 @@ from minrl.analysis.figures.style import (
 )
 from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
+from minrl.analysis.measures.end_scores import END_SCORE_ALIASES, FINAL_EVAL_ENDPOINTS
 from minrl.analysis.measures.headlines import (
     choose_headline_endpoints,
     choose_primary_endpoints,
@@ -164,7 +165,8 @@ def build_result_figure_data(comparisons: Comparisons, against: str) -> ResultFi
             if is_compared
             else _build_grid_cell_rows(comparisons, endpoint)
         )
-        panels.append(ResultPanel(endpoint, measured.words, measured.unit, endpoint in main, tuple(rows)))
+        title = measured.words if endpoint in (*END_SCORE_ALIASES, *FINAL_EVAL_ENDPOINTS) else measured.label
+        panels.append(ResultPanel(endpoint, title, measured.unit, endpoint in main, tuple(rows)))
     if panels:
         order = {row.label: (find_requested_position(row.label), index) for index, row in enumerate(panels[0].rows)}
         panels = [replace(panel, rows=tuple(sorted(panel.rows, key=lambda row: order[row.label]))) for panel in panels]

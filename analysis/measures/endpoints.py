@@ -366,7 +366,7 @@ def _label_side_metric(key: str) -> str:
 def name_k_of_pass(endpoint: Endpoint, key: str) -> Endpoint:
     """Labels an endpoint of pass@k with its k and its evaluation. key: the metric that it reads."""
     k = key.removeprefix(endpoint.key)
-    if endpoint.key not in (PASS_PREFIX, FINAL_PASS_PREFIX) or not k.isdecimal():
+    if endpoint.key not in (PASS_PREFIX, FINAL_PASS_PREFIX) or not endpoint.when or not k.isdecimal() or not int(k):
         return endpoint
     label = _label_side_metric(key) or f"{endpoint.when} pass@{k} of the {run_score.CURVE_NAME}"
     return replace(endpoint, shown_as=label, what=f"held-out pass@{k}")

@@ -274,4 +274,4 @@ def _suggest_compare_command(session: DashboardSession, ranked: Sequence[Adjuste
     largest = max(compared, key=lambda entry: (entry.is_clear, abs(entry.difference.effect))).difference
     sources = " ".join(map(shlex.quote, session.given))
     pair = f"--of {shlex.quote(largest.of)} --against {shlex.quote(largest.against)}"
-    return f"compare {sources} {pair}", "shows how these two differ in settings, accuracy, entropy and KL"
+    return f"compare {sources} {pair}", "shows how these two differ in settings, results, entropy and KL"

@@ -26,7 +26,3 @@ GUESSED_WARNING = f"the algorithm needs to know which responses are correct, and
 
 def has_guessed_verdicts(logged: Collection[str]) -> bool:
     return any(key in logged for key in GUESSED_KEYS)
-
-
-def rename_accuracy(label: str, logged: Collection[str]) -> str:
-    return label.replace("accuracy", "score") if has_guessed_verdicts(logged) else label

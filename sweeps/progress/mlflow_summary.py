@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import statistics
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -94,7 +95,7 @@ def describe_verdict(sweep_dir: Path) -> list[str]:
         brief = build_brief(comparisons, compare_with_baseline(comparisons, choose_baseline(runs)))
     except (ConfigError, MachineError) as error:
         return f"No verdict: {error}".splitlines()
-    return [brief.answer, *brief.body]
+    return [brief.answer, *replace(brief, other_measures=()).body]  # the summary has its own tables of them
 
 
 def _describe_failure(row: TrialRow) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from rich.console import Console
@@ -89,7 +90,7 @@ def compare_sweep_variants(sweep: str, runs_dir: Path, uri: str | None) -> Sweep
         baseline,
         {variant: [comparisons.variant_mean(variant, endpoint) for endpoint in endpoints] for variant in variants},
         summary.answer,
-        summary.body,
+        replace(summary, other_measures=()).body,  # the sweep's own table has them
         all(entry.difference.is_tested for entry in ranked if entry.difference.n),
         summarize_row_issues([column]),
         [

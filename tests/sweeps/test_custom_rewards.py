@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from minrl.core.guessed_verdicts import GUESSED_HEADING, GUESSED_NAME
+from minrl.core.guessed_verdicts import MEAN_SCORE_NOTE
 from tests.small_model import sums, write_model, write_rows
 
 REWARD = """
@@ -40,9 +40,9 @@ def test_partial_credit_in_all_commands(minrl, write_spec, runs_dir, tmp_path):
 
     printed, in_training = run("work", str(spec), "--offline")
     assert (printed.count("solution_str = "), "task.correct_from" in printed, len(in_training)) == (1, True, 4), printed
-    assert GUESSED_HEADING in run("status", "small")[0]
-    assert GUESSED_NAME in run("compare", "small")[0]
+    assert "accuracy" not in run("status", "small")[0]
+    assert "Held-out score" in run("compare", "small")[0]
     allowed = ("--k", "4", "--allow-code", "partial.py")
     printed, in_evaluation = run("evaluate", str(next(runs_dir.glob("small/grpo-*"))), *allowed)
-    assert (in_evaluation, GUESSED_NAME in printed) == (in_training, True)
+    assert (in_evaluation, MEAN_SCORE_NOTE in " ".join(printed.split())) == (in_training, True)
     assert run("reevaluate", "small", "--offline", *allowed)[1] == in_training

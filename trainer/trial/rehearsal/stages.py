@@ -77,9 +77,8 @@ SAVING_PHASE = "saving and evaluating"  # the beginning of a trial's last phase
 FIRST_STEP_METRICS = {
     "response_tokens": keys.RESPONSE_LENGTH_MEAN,
     "cut_off_share": keys.RESPONSE_LENGTH_CLIP_RATIO,
-    "all_wrong_share": keys.GROUP_ALL_WRONG,
-    "accuracy": keys.REWARD_ACCURACY,
 }
+FIRST_STEP_VERDICTS = {"all_wrong_share": keys.GROUP_ALL_WRONG, "accuracy": keys.REWARD_ACCURACY}
 
 
 def run_start_stage(job: RehearsalJob, events: RehearsalEventWriter) -> None:
@@ -296,7 +295,8 @@ def _report_first_step(job: RehearsalJob, events: RehearsalEventWriter, compilat
         return
     steps = job.config.trainer.steps - job.pause
     lines = [line.metrics for line in TrialRecord(job.trial_path).metric_lines()][-steps:]
-    events.send_measurements(**{name: lines[0][key] for name, key in FIRST_STEP_METRICS.items() if key in lines[0]})
+    reported = FIRST_STEP_METRICS if has_guessed_verdicts(lines[0]) else FIRST_STEP_METRICS | FIRST_STEP_VERDICTS
+    events.send_measurements(**{name: lines[0][key] for name, key in reported.items() if key in lines[0]})
     compilation.begin_phase("stopping")
     events.send_measurements(compile_s=sum(compilation.seconds.values()))
     for phase in ("step", "sample", "verify", "score"):

@@ -221,12 +221,13 @@ class TestChecks:
         for secret in ("row 177", "from-the-environment", "in-the-address", "in-a-setting"):
             assert secret not in json.dumps(report)
 
-    def test_partial_credit_needs_a_threshold(self, rehearse):
+    def test_partial_credit_needs_a_threshold_for_a_filter(self, rehearse):
         reward = "def reward(completions):\n    return [index % 3 / 2 for index in range(len(completions))]"
-        code, printed, report = rehearse("task.reward=mine:reward", code=reward)
+        raft = {"raft": ["algorithm=raft"]}
+        code, printed, report = rehearse("task.reward=mine:reward", code=reward, variants=raft)
         assert (code, report["trials"][0]["checks"]) == (1, {})
         assert "task.correct_from" in printed
-        code, printed, _ = rehearse("task.reward=mine:reward", "task.correct_from=1", code=reward)
+        code, printed, _ = rehearse("task.reward=mine:reward", "task.correct_from=1", code=reward, variants=raft)
         assert (code, printed.count("completions = ")) == (0, 1), printed
 
     def test_settings_that_fit_are_tried_before_they_are_named(self, rehearse, monkeypatch):
