@@ -5,15 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.default_rewards import REWARD_COLUMN, list_default_rewards
 from minrl.core.values import join_truncated, pluralize
-from minrl.trainer.config.choices import Baseline, Normalize, Objective, Reward, Sign
-from minrl.trainer.config.reward_choice import can_train_on_scores
-from minrl.trainer.config.schema import AlgorithmConfig
+from minrl.trainer.config.choices import Reward
 
 
 def describe_replaced_rewards(pool: Runs, name: str, run_ids: Sequence[str]) -> str | None:
     """A clause on the affected runs of the variant `name`; None if it has none."""
-    if "task.reward" not in pool.runs or "algorithm.reward" not in pool.runs:
+    if REWARD_COLUMN not in pool.runs:
         return None
     seeds = pool.cached(_find_affected_seeds, lambda: _find_affected_seeds(pool))
     affected = [str(seeds[run]) for run in run_ids if run in seeds]
@@ -28,21 +27,13 @@ def describe_replaced_rewards(pool: Runs, name: str, run_ids: Sequence[str]) -> 
 
 def _find_affected_seeds(pool: Runs) -> dict[str, object]:
     """The seed of each affected run, by its id."""
-    columns = [name for name in pool.runs if name in ("run_id", "seed") or name.startswith(("task.", "algorithm."))]
-    seeds = {}
-    for _, cells in pool.runs[columns].iterrows():
-        row = cells.dropna()
-        if "task.reward" not in row or row.get("algorithm.reward") != Reward.score or row.get("task.scores_confirmed"):
-            continue
-        if "algorithm.objective" not in row:  # another trainer has settings with similar names
-            continue
-        algorithm = AlgorithmConfig(
-            objective=Objective(row["algorithm.objective"]),
-            baseline=Baseline(row["algorithm.baseline"]),
-            normalize=Normalize(row["algorithm.normalize"]),
-            sign=Sign(row["algorithm.sign"]),
-            advantage=row.get("algorithm.advantage"),
-        )
-        if not can_train_on_scores(algorithm):
-            seeds[row["run_id"]] = row["seed"]
-    return seeds
+    table = pool.runs
+    confirmed = table.reindex(columns=["task.scores_confirmed"])["task.scores_confirmed"].eq(True).fillna(False)
+    rows = zip(
+        table["run_id"], table["seed"], table[REWARD_COLUMN], list_default_rewards(table), confirmed, strict=True
+    )
+    return {
+        run: seed
+        for run, seed, reward, default, is_confirmed in rows
+        if default is Reward.pm1 and reward == Reward.score and not is_confirmed
+    }

@@ -25,6 +25,7 @@ from minrl.analysis.runs.comparability import (
     may_have_config_mismatch,
     warn_of_mixed_cleaning,
 )
+from minrl.analysis.runs.default_rewards import label_default_rewards
 from minrl.analysis.runs.frames import equals_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.slices import trial_matches_settings
@@ -252,7 +253,9 @@ def check_comparable_settings(
         def check(run_ids: list[str] = run_ids, allowed: tuple[str, ...] = allowed) -> list[SettingDifference]:
             if not may_have_config_mismatch(find_varying_columns(pool, run_ids), allowed):
                 return []
-            table = pool.cached(_select_varying_columns, lambda: _select_varying_columns(pool.runs))
+            table = pool.cached(
+                _select_varying_columns, lambda: _select_varying_columns(label_default_rewards(pool.runs))
+            )
             return check_comparable(replace(pool, runs=table.loc[run_ids].reset_index()), allowed, accept)
 
         # Many claims use the same runs.

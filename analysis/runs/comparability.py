@@ -19,6 +19,7 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.columns import read_columns
+from minrl.analysis.runs.default_rewards import label_default_rewards
 from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS, format_setting_value
 from minrl.analysis.runs.setups import describe_model_and_task
 from minrl.analysis.runs.stores.history import matches_any_glob
@@ -131,7 +132,7 @@ def may_have_config_mismatch(varying: Iterable[str], allowed: Collection[str]) -
 
 def find_config_mismatch(runs: Runs, allowed: Collection[str]) -> tuple[str, str, list[SettingDifference]] | None:
     """The names of two runs and all settings in which they differ, except `allowed` ones. None if all runs agree."""
-    table = runs.runs
+    table = label_default_rewards(runs.runs)
     patterns = (*IGNORED_SETTINGS, *allowed)
     columns = [
         name for name in table.columns if name not in NON_CONFIG_COLUMNS and not matches_any_glob(name, patterns)
@@ -186,7 +187,9 @@ def select_known_differences(unequal: list[SettingDifference]) -> list[SettingDi
 
 def format_settings_table(settings: pd.DataFrame) -> pd.DataFrame:
     """The settings as text, written as in a sweep file, so that values with the same meaning are equal."""
-    columns = [format_setting_column(name, values) for name, values in read_columns(settings).items()]
+    columns = [
+        format_setting_column(name, values) for name, values in read_columns(label_default_rewards(settings)).items()
+    ]
     cells = np.array(columns, dtype=object).reshape(len(columns), len(settings)).T
     return pd.DataFrame(cells, settings.index, settings.columns, dtype=object)
 

@@ -152,6 +152,8 @@ def _find_unused_with_one_sign(algorithm: AlgorithmConfig) -> dict[str, str]:
     names = [name for name in bounds if getattr(algorithm, name) is not None]  # null is needed to switch the clip off
     if algorithm.rejected is not Rejected.resample:
         names.append(group_filter)
+    if algorithm.sign is Sign.positive and algorithm.reward is Reward.zero_one:
+        names.append("reward")
     return dict.fromkeys(names, f"it is for {side} responses, and algorithm.sign={algorithm.sign} trains on none")
 
 

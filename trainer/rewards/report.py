@@ -16,7 +16,13 @@ from minrl.trainer.custom_code.concurrent_calls import is_async
 from minrl.trainer.custom_code.static_analysis import list_read_environment_variables
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.models.thinking import text_after_thinking
-from minrl.trainer.rewards.correctness import MAX_LISTED_VALUES, RewardGrade, format_values, list_distinct_values
+from minrl.trainer.rewards.correctness import (
+    MAX_LISTED_VALUES,
+    RewardGrade,
+    explain_guessed_verdicts,
+    format_values,
+    list_distinct_values,
+)
 from minrl.trainer.rewards.reward_arguments import CallingConvention, RewardFunction, RewardRow, build_reward_rows
 from minrl.trainer.rewards.reward_functions import (
     TrainerState,
@@ -39,10 +45,14 @@ ARGUMENT_CHARS, RESPONSE_CHARS, REFERENCE_CHARS = 160, 60, 40
 
 @dataclass(frozen=True)
 class RewardReport:
-    """The text to show once, and warnings. The text's first line depends only on the settings."""
+    """The text to show once, and warnings. The text's first line depends only on the settings.
+
+    `text_for_scores` is for methods that use no verdicts. Its examples have none if the rule for them is a guess.
+    """
 
     text: str
     warnings: Sequence[str]
+    text_for_scores: str
 
 
 @dataclass(frozen=True)
@@ -73,10 +83,11 @@ def build_reward_report(
             name = functions[0].name if list(values.values()) == [deciding] else "the weighted sum"
         values[name] = deciding
         rule = f"{name} is at least {config.correct_from:g}"
-    lines = [f"rewards of {config.reward}: a response counts as correct if {rule}"]
-    lines.append(f"values for {len(grades):,} held-out responses before training, each with an example:")
-    for name, function_values in values.items():
-        lines += [f"  {name}", *_describe_values(function_values, responses)]
+    is_guess = not task_decides_correctness(config) and bool(explain_guessed_verdicts(grades, config))
+    heading = f"rewards of {config.reward}: a response counts as correct if {rule}"
+    table = [heading, *_describe_table(values, responses, with_verdicts=True)]
+    table_for_scores = [heading, *_describe_table(values, responses, with_verdicts=not is_guess)]
+    lines = []
     parts = [grade.graded.parts for grade in grades if grade.graded is not None]
     for name in dict.fromkeys(name for numbers in parts for name in numbers if name not in values):
         lines.append(f"  {name}: {format_values(list_distinct_values(numbers.get(name) for numbers in parts))}")
@@ -88,10 +99,19 @@ def build_reward_report(
     if config.prompt_in_solution_str and len(free_functions) == len(functions) and not task_decides_correctness(config):
         warnings += probe.check_empty_responses()
     warnings += _check_environment_variables(config)
-    return RewardReport("\n".join(lines), warnings)
+    return RewardReport("\n".join(table + lines), warnings, "\n".join(table_for_scores + lines))
 
 
-def _describe_values(values: Sequence[float | None], responses: GradedResponses) -> Iterator[str]:
+def _describe_table(
+    values: Mapping[str, Sequence[float | None]], responses: GradedResponses, with_verdicts: bool
+) -> Iterator[str]:
+    yield f"values for {len(responses.grades):,} held-out responses before training, each with an example:"
+    for name, function_values in values.items():
+        yield f"  {name}"
+        yield from _describe_values(function_values, responses, with_verdicts)
+
+
+def _describe_values(values: Sequence[float | None], responses: GradedResponses, with_verdicts: bool) -> Iterator[str]:
     """A line for each value, from the highest. Many values are grouped into ranges."""
     distinct = list_distinct_values(values)[::-1]
     size = max(1, math.ceil(len(distinct) / MAX_LISTED_VALUES))
@@ -109,7 +129,9 @@ def _describe_values(values: Sequence[float | None], responses: GradedResponses)
         example = _shorten(rollout.response, RESPONSE_CHARS)
         if rollout.problem.answer:
             example += f", reference {_shorten(rollout.problem.answer, REFERENCE_CHARS)}"
-        yield f"    {label:>{width}}  {len(indices):>4}x  e.g. {example}: {verdict}"
+        if with_verdicts:
+            example += f": {verdict}"
+        yield f"    {label:>{width}}  {len(indices):>4}x  e.g. {example}"
 
 
 def _describe_arguments(

@@ -8,6 +8,7 @@ from minrl.core import keys
 from minrl.core.allocator import release_memory
 from minrl.core.files import write_json
 from minrl.core.seeds import derive_seed
+from minrl.trainer.algorithm.advantage import depends_on_verdicts
 from minrl.trainer.config.reward_choice import describe_trained_reward
 from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.evaluation.during_training import (
@@ -68,6 +69,7 @@ def _record_reward_report(trial: RunningTrial, report: RewardReport) -> None:
     """The command that runs the trial prints it from the trial's folder."""
     for line in report.warnings:
         trial.components.effects.warn(line)
-    heading, _, table = report.text.partition("\n")
+    text = report.text if depends_on_verdicts(trial.config.algorithm) else report.text_for_scores
+    heading, _, table = text.partition("\n")
     trained = describe_trained_reward(trial.config.algorithm)
     trial.record.write_reward_report(f"{heading}\ntrains on {trained}\n{table}")

@@ -69,16 +69,21 @@ class Game:
 def advantages(group):
     return [2 * reward for reward in group.rewards]
 
+def loss(batch, clip_ratio_low, clip_ratio_high):
+    return -2 * batch.advantages * batch.logprobs
+
 def step(step):
     step.sample()
 '''
 # Values that cannot be derived from a setting's type.
 VALUES = {
+    **dict.fromkeys(("algorithm.clip_ratio_low", "algorithm.clip_ratio_high", "algorithm.value_clip"), "0.00001"),
+    "algorithm.kl_loss_type": "k2",  # k3_bounded differs from k3 only at extreme values
     "algorithm.clip_ratio_c": 1.0001,
     "algorithm.std_epsilon": 0.5,
     "algorithm.resample_rounds": 1,
     "algorithm.advantage": "effects.py:advantages",
-    "algorithm.loss": "trainer.algorithm.methods.cispo:loss",
+    "algorithm.loss": "effects.py:loss",
     "algorithm.step": "effects.py:step",
     "task.name": "arithmetic",
     "task.reward": "effects.py:never",
@@ -214,8 +219,8 @@ REWARD = "task.reward=effects.py:sums"
 @pytest.mark.parametrize(
     "method",
     [
-        ["algorithm=reinforce"],
-        ["algorithm=reinforce", REWARD],
+        pytest.param(["algorithm=reinforce"], marks=[pytest.mark.long]),
+        pytest.param(["algorithm=reinforce", REWARD], marks=[pytest.mark.long]),
         *(
             pytest.param([*method, *grader], marks=[pytest.mark.long, pytest.mark.thorough])
             for method in (

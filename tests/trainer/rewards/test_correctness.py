@@ -61,8 +61,8 @@ def test_the_answer_checker_of_the_task_can_measure():
     found, expected = graded(rewarded, responses), graded(plain, responses)
     assert (found.verdicts, found.scores, found.undecided) == (expected.verdicts, (1.0, 1.0, 1.0), set())
     assert len({*found.verdicts}) > 1
-    with pytest.raises(ConfigError, match="answer checker"):
-        graded(configured(TWO, "task.correct_by=task", name="mine.py:letters"))
+    with_file = configured(TWO, "task.correct_by=task", "task.params.checker=exact", name="mine.py:letters")
+    assert graded(with_file, (r"\boxed{7}", r"\boxed{8}")).verdicts == ("correct", "wrong")
 
 
 @pytest.mark.parametrize("parameters", ["solution_str, score=1.0", "response, score=1.0"])

@@ -1,0 +1,60 @@
+"""With a reward function, methods have different default rewards. Runs of minrl 0.7 all trained on the score."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+import minrl
+from minrl.analysis.claims.evaluate import evaluate_claims
+from minrl.analysis.compare.baseline_table import compare_with_baseline
+from minrl.analysis.compare.brief import build_brief
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.notes import NoteKind
+from minrl.analysis.runs.archive import read_archive
+from minrl.analysis.runs.settings import list_ablation_pairs
+from minrl.core.errors import ConfigError
+
+
+@pytest.fixture(scope="module")
+def runs():
+    return read_archive(Path(minrl.__file__).parent / "analysis" / "shipped" / "tiny.zip")[0]
+
+
+def with_function(runs, trains_on_score, **settings):
+    """The runs as if a reward function had graded them. `trains_on_score` selects those with that reward."""
+    rewards = runs.runs["algorithm.reward"].astype(object).mask(trains_on_score, "score")
+    return replace(runs, runs=runs.runs.assign(**{"task.reward": "mine.py:f", "algorithm.reward": rewards}, **settings))
+
+
+def have_baseline(runs):
+    return runs.runs["algorithm.baseline"] != "none"
+
+
+def test_default_rewards_are_no_further_difference(runs):
+    rewarded = with_function(runs, have_baseline(runs))
+    assert list_ablation_pairs(rewarded) == list_ablation_pairs(runs)
+    expected = [verdict.status for verdict in evaluate_claims([runs])]
+    assert [verdict.status for verdict in evaluate_claims([rewarded])] == expected
+
+
+def test_a_chosen_reward_is_a_difference(runs):
+    rewarded = with_function(runs, have_baseline(runs) & (runs.runs["variant"] != "grpo"))
+    assert list_ablation_pairs(rewarded) != list_ablation_pairs(runs)
+    with pytest.raises(ConfigError, match=r"algorithm\.reward"):
+        evaluate_claims([rewarded])
+
+
+def find_named_variants(runs):
+    notes = Comparisons([runs]).difference("reinforce", "grpo", "accuracy_late").notes
+    return [note.variants for note in notes if note.kind is NoteKind.replaced_rewards]
+
+
+def test_a_comparison_names_runs_whose_rewards_were_replaced(runs):
+    every_run = runs.runs["variant"].notna()
+    former = with_function(runs, every_run)
+    assert find_named_variants(former) == [("reinforce",)]
+    comparisons = Comparisons([former])
+    assert "task.reward" in str(build_brief(comparisons, compare_with_baseline(comparisons, "grpo")))
+    assert find_named_variants(with_function(runs, have_baseline(runs))) == []
+    assert find_named_variants(with_function(runs, every_run, **{"task.scores_confirmed": True})) == []
