@@ -13,7 +13,7 @@ def base_command(overrides: Overrides = None, runs_dir: RunsDir = Path("runs")) 
     [bold]minrl base[/]                      the model that trials start from
     [bold]minrl base model.base_seed=1[/]    one with other data and weights
     [bold]minrl base model=tiny_llama[/]     a Llama of the same size
-    [bold]minrl base model=smollm2_135m model.sft.steps=50[/]    a given model, fine-tuned
+    [bold]minrl base scale=smollm2_135m task=word_problems model.sft.steps=20[/]    a fine-tuned model
 
     Shows accuracy by difficulty over 4 samples for each problem, and how many
     groups are all wrong, mixed or all correct. Methods such as GRPO learn from

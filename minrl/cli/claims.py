@@ -80,10 +80,10 @@ def claims_command(
 ) -> None:
     """Test claims about methods on your runs.
 
-    [bold]minrl claims paper_ablation positive_only[/]   claims of arXiv 2504.11343
-    [bold]minrl claims my_sweep --claims mine.yaml[/]    your own claims
+    [bold]minrl claims paper_asdiv.zip[/]                claims of arXiv 2504.11343, on included runs
+    [bold]minrl claims my_ablation --claims mine.yaml[/] your claims
     [bold]minrl claims results/ --claims mine.yaml[/]    on logs of another trainer
-    [bold]minrl claims negative_samples[/]               claims of the paper that this sweep tests
+    [bold]minrl claims papers.zip:negative_samples[/]    claims of the paper that this sweep tests
     [bold]minrl claims --check mine.yaml[/]              which trials a claims file needs
 
     Prints yes, no or unclear for each tested claim. --details and the files

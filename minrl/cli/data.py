@@ -103,12 +103,12 @@ def prepare_command(
 ) -> None:
     """Turn a dataset into problems with checkable answers.
 
-    [bold]minrl data prepare paper.yaml[/]                    all sets of a sweep, from the Hub
-    [bold]minrl data prepare paper.yaml --source copies/[/]   the same from local copies
+    [bold]minrl data prepare paper_small[/]                    all sets of a sweep, from the Hub
+    [bold]minrl data prepare paper_small --source copies/[/]   the same from local copies
     [bold]minrl data prepare math500 --source HuggingFaceH4/MATH-500 --out data/math500[/]
-    [bold]minrl data prepare numina_math --source AI-MO/NuminaMath-CoT --out data/numina_math
+    [bold]minrl data prepare numina_math --source AI-MO/NuminaMath-CoT --out data/numina_math \\
         --exclude data/math500 --tokenizer Qwen/Qwen2.5-Math-1.5B --max-prompt-tokens 1024[/]
-    [bold]minrl data prepare own --source mine.jsonl --out data/mine --question-column body
+    [bold]minrl data prepare own --source mine.jsonl --out data/mine --question-column body \\
         --answer-column target --answer-pattern '####\\s*(.+)' --expects number[/]
 
     Leaves out rows without a question or a checkable answer, repeated questions,

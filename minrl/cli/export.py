@@ -45,7 +45,7 @@ def export_command(
     """Write sweeps to one archive, to share or keep.
 
     [bold]minrl export demo demo.zip[/]
-    [bold]minrl export paper_ablation positive_only toy.zip[/]
+    [bold]minrl export demo my_ablation both.zip[/]
 
     Commands accept the archive in place of a sweep. It has the settings and
     metrics of all trials as Parquet, package versions, commits and checksums.

@@ -69,9 +69,9 @@ def figures_command(
     """Draw the result and the curves of a sweep as HTML, CSV and PNG.
 
     [bold]minrl figures demo --against reinforce[/]
-    [bold]minrl figures positive_only --x generated_tokens --variants raftpp,grpo[/]
+    [bold]minrl figures tiny.zip:positive_only --x generated_tokens --variants raftpp,grpo[/]
     [bold]minrl figures results/ --width column[/]
-    [bold]minrl figures toy.zip --metric actor/grad_norm[/]
+    [bold]minrl figures real_model.zip --metric actor/grad_norm[/]
 
     Open index.html to see all figures. They also work while a sweep runs:
 

@@ -23,7 +23,7 @@ def literature_command(
 ) -> None:
     """Compare claims of eleven papers with your runs, on one page.
 
-    [bold]minrl literature paper_ablation positive_only no_ratio minimal_recipe[/]
+    [bold]minrl literature tuned.zip recipe.zip papers.zip methods.zip[/]   on included runs
 
     Each paper's claims are tested as in `minrl claims`. Claims that disagree
     with each other are listed together. If you also give tuned sweeps, such as

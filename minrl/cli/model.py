@@ -19,7 +19,7 @@ def model() -> None:
     """Download models before you train, and merge LoRA adapters afterwards.
 
     [bold]minrl model fetch smollm2_135m[/]
-    [bold]minrl train model=smollm2_135m ...[/]
+    [bold]minrl train scale=smollm2_135m algorithm=grpo[/]
     """
 
 

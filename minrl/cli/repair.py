@@ -105,7 +105,7 @@ def sync_command(
     [bold]minrl sync[/]                           all sweeps and trials of `minrl train`
     [bold]minrl sync demo[/]                      one sweep
     [bold]minrl sync demo --policy reinforce[/]   also store trained models
-    [bold]minrl sync demo --policy grpo-seed2[/]  or only one
+    [bold]minrl sync demo --policy reinforce-seed2[/]   or only one
 
     Use it after MLflow's store was unreachable, lost or restored from a backup.
     Nothing is stored twice.

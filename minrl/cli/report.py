@@ -31,7 +31,7 @@ def report_command(
 
     [bold]minrl report demo[/]
     [bold]minrl report results/ --against old --metric reward[/]
-    [bold]minrl report paper_ablation positive_only --out both.html[/]
+    [bold]minrl report tiny.zip:paper_ablation tiny.zip:positive_only --out both.html[/]
 
     Several sources are pooled. The file opens without a network.
     """
