@@ -80,11 +80,11 @@ def claims_command(
 ) -> None:
     """Test claims about methods on your runs.
 
-    [bold]minrl claims paper_asdiv.zip[/]                claims of arXiv 2504.11343, on included runs
-    [bold]minrl claims my_ablation --claims mine.yaml[/] your claims
-    [bold]minrl claims results/ --claims mine.yaml[/]    on logs of another trainer
-    [bold]minrl claims papers.zip:negative_samples[/]    claims of the paper that this sweep tests
-    [bold]minrl claims --check mine.yaml[/]              which trials a claims file needs
+    [bold]minrl claims paper_asdiv.zip[/]                      claims of arXiv 2504.11343
+    [bold]minrl claims my_ablation --claims mine.yaml[/]       your claims
+    [bold]minrl claims results/ --claims mine.yaml[/]          on logs of another trainer
+    [bold]minrl claims papers.zip:negative_samples[/]          claims of the paper that this sweep tests
+    [bold]minrl claims my_ablation.yaml --check mine.yaml[/]   does the sweep have the trials for them?
 
     Prints yes, no or unclear for each tested claim. --details and the files
     claims.html, .md, .csv and .json have every test, and the full verdicts.

@@ -147,7 +147,7 @@ def compare_command(
     [bold]minrl compare my_ablation --of no_std --against grpo[/]   two variants, with a figure
     [bold]minrl compare my_ablation --of a,b --against c,d[/]       a contrast: the mean of two minus that of two others
     [bold]minrl compare my_ablation --details[/]                    pairs of variants that differ in one part
-    [bold]minrl compare papers.zip:group_size --at rollout.n=4[/]
+    [bold]minrl compare papers.zip:learning_rate --at optim.lr_scale=3[/]
     [bold]minrl compare results/[/]                                 a folder with logs of another trainer
     [bold]minrl compare scores.csv --against grpo[/]                a table of scores: a row for each variant and seed
     [bold]minrl compare my_ablation --table table.tex --methods methods.tex[/]   for a paper

@@ -102,9 +102,9 @@ def sync_command(
 ) -> None:
     """Send missing metrics and files of finished trials to MLflow.
 
-    [bold]minrl sync[/]                           all sweeps and trials of `minrl train`
-    [bold]minrl sync demo[/]                      one sweep
-    [bold]minrl sync demo --policy reinforce[/]   also store trained models
+    [bold]minrl sync[/]                                 all sweeps and trials of `minrl train`
+    [bold]minrl sync demo[/]                            one sweep
+    [bold]minrl sync demo --policy reinforce[/]         also store trained models
     [bold]minrl sync demo --policy reinforce-seed2[/]   or only one
 
     Use it after MLflow's store was unreachable, lost or restored from a backup.
