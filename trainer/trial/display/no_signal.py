@@ -64,7 +64,7 @@ def find_no_signal_warnings(steps: Sequence[Metrics], settings: Mapping[str, Any
 
 def uses_verdicts(settings: Mapping[str, Any]) -> bool:
     """`depends_on_verdicts` for recorded settings with dotted names."""
-    values = {}
+    values: dict[str, Any] = {}
     for setting in fields(AlgorithmConfig):
         if (value := settings.get(f"algorithm.{setting.name}")) is not None:
             values[setting.name] = type(setting.default)(value) if isinstance(setting.default, Enum) else value
