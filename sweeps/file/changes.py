@@ -13,6 +13,8 @@ from minrl.trainer.config.compose import compose, override_key
 
 MAX_GPU_SEEDS = 3
 MEAN_OF_SETS = "evaluation.mean_of_sets=true"
+DATA_KEY = "task.params.train"
+LENGTH_KEYS = ("rollout.max_prompt_length", "rollout.max_response_length")
 BASE_MODEL_PER_SEED = "model.base_seed=null"
 # A built-in sweep has chosen these settings for its own model and task. At another scale, that scale's values apply.
 SCALE_SECTIONS = ("task", "model", "engine", "optim", "rollout", "trainer", "evaluation")
@@ -92,6 +94,8 @@ def apply_sweep_changes(spec: SweepSpec, changes: SweepChanges) -> tuple[SweepSp
     spec = replace(spec, scale=scale or spec.scale)
     if is_rescaled:
         spec = _adapt_to_scale(spec, original_scale, settings, notes)
+    if spec.is_built_in and DATA_KEY in map(override_key, settings):
+        spec = _drop_generated_task(spec, settings, notes)
     # Dictionaries are merged.
     replaced_keys = {override_key(setting) for setting in settings if not setting.endswith("}")}
     file_overrides = [override for override in spec.overrides if override_key(override) not in replaced_keys]
@@ -149,7 +153,7 @@ def _adapt_to_scale(spec: SweepSpec, original_scale: str, settings: Sequence[str
     overrides = [override for override in spec.overrides if override not in scale_overrides]
     if config.model.path is not None and BASE_MODEL_PER_SEED in overrides:
         overrides.remove(BASE_MODEL_PER_SEED)
-    names_data = any(override_key(override) in ("task", "task.name", "task.params.train") for override in settings)
+    names_data = any(override_key(override) in ("task", "task.name", DATA_KEY) for override in settings)
     if config.task.name == "math" and config.task.params["train"] is None and not names_data:
         overrides.append("task=paper_math")
         notes.append(f"scale {spec.scale} has no data, so this uses the paper's. For yours, add task.params.train=FILE")
@@ -161,6 +165,17 @@ def _adapt_to_scale(spec: SweepSpec, original_scale: str, settings: Sequence[str
         if any(override_key(override) == "optim.lr" for override in variant_overrides):
             notes.append(f"variant {label} sets optim.lr, which was chosen for another scale: check it")
     return replace(spec, overrides=tuple(overrides), seeds=seeds, resources={}, concurrency=None, tuned=None)
+
+
+def _drop_generated_task(spec: SweepSpec, settings: Sequence[str], notes: list[str]) -> SweepSpec:
+    """A built-in sweep without the settings and lengths of its task, if that task reads no data file."""
+    task_overrides = [override for override in spec.overrides if override_key(override).partition(".")[0] == "task"]
+    if not task_overrides or "train" in compose([f"scale={spec.scale}", *task_overrides]).task.params:
+        return spec
+    left_out = [*task_overrides, *(override for override in spec.overrides if override_key(override) in LENGTH_KEYS)]
+    if keys := [key for key in map(override_key, left_out) if key not in map(override_key, settings)]:
+        notes.append(f"left out settings that were chosen for other data: {', '.join(keys)}")
+    return replace(spec, overrides=tuple(override for override in spec.overrides if override not in left_out))
 
 
 def _describe_shadowed_settings(spec: SweepSpec, settings: Sequence[str]) -> list[str]:

@@ -9,9 +9,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from minrl.core.values import format_scalar
+from minrl.sweeps.file.changes import DATA_KEY
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.file.writing import format_inactive_override
 from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose, flatten_config, override_key
 from minrl.trainer.config.response_length import (
     DATASET_RESPONSE_LENGTH,
@@ -20,7 +22,6 @@ from minrl.trainer.config.response_length import (
 )
 
 MODEL_KEY = "model.path"
-DATA_KEY = "task.params.train"
 FINAL_PROBLEMS_KEY = "evaluation.final_problems"
 MAIN_SETTINGS = {
     MODEL_KEY: "the model: a name on the Hugging Face Hub, or a folder",
@@ -72,9 +73,9 @@ def describe_main_settings(spec: SweepSpec, trials: Sequence[PlannedTrial]) -> l
             descriptions.append(f"{key} depends on the variant: {', '.join(values)}.")
         elif key == MODEL_KEY and values == ["null"]:
             descriptions.append(f"The model is a toy {configs[0]['model.architecture']}, which minrl trains first.")
-            descriptions.append("For a pretrained model, run `minrl init` with --scale smollm2_135m or one_gpu.")
         elif key == DATA_KEY and values == ["null"]:
-            descriptions.append(_describe_task_data(spec, configs[0]["task.name"]))
+            descriptions.append(f"The data are the problems of the task {configs[0]['task.name']}.")
+            descriptions.append(_advise_on_data(spec, trials[0].config))
         elif key not in shown_keys:
             inactive.append(format_inactive_override(f"{key}={values[0]}", meaning))
     if all(trial.config.task.params.get("train") and not trial.config.task.params.get("eval") for trial in trials):
@@ -88,7 +89,9 @@ def _list_varied_keys(spec: SweepSpec) -> set[str]:
     return {*spec.axes, *(override_key(setting) for settings in spec.variants.values() for setting in settings)}
 
 
-def _describe_task_data(spec: SweepSpec, task: object) -> str:
-    task_keys = [key for key in map(override_key, spec.overrides) if key.partition(".")[0] == "task"]
-    remedy = f"replace the settings of `task` with {DATA_KEY}=FILE" if task_keys else f"add {DATA_KEY}=FILE"
-    return f"The data are the problems of the task {task}. For yours, {remedy}."
+def _advise_on_data(spec: SweepSpec, config: TrialConfig) -> str:
+    if config.model.path is None:
+        return f"For a pretrained model, run `minrl init` with --scale smollm2_135m or one_gpu, and {DATA_KEY}=FILE."
+    if any(override_key(override).partition(".")[0] == "task" for override in spec.overrides):
+        return f"For your data, replace the settings of the task with {DATA_KEY}=FILE."
+    return f"For your data, add {DATA_KEY}=FILE."

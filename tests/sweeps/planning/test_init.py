@@ -156,3 +156,12 @@ def test_the_length_of_generated_problems_gets_a_warning_with_a_dataset():
     assert "rollout.max_response_length" in describe_short_responses(compose(["scale=smollm2_135m", "task=gsm8k"]))
     assert not describe_short_responses(compose(["scale=smollm2_135m", "task=gsm8k", "rollout.max_response_length=64"]))
     assert not describe_short_responses(compose(["scale=smollm2_135m"]))
+
+
+@pytest.mark.parametrize(("name", "is_generated"), [("demo", True), ("word_problems", True), ("real_model", False)])
+def test_a_data_file_replaces_the_task_of_a_built_in_sweep(name, is_generated):
+    changes = SweepChanges(settings=("model=smollm2_135m", "task.params.train=mine.jsonl"))
+    spec, notes = apply_sweep_changes(load_spec(find_sweep_file(name)), changes)
+    assert compose([f"scale={spec.scale}", *spec.overrides]).task.params["train"] == "mine.jsonl"
+    assert bool(notes) == is_generated
+    assert "rollout.max_response_length=512" in adapt_to_dataset(spec)[0].overrides
