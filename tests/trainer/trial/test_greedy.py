@@ -143,6 +143,7 @@ def test_greedy_responses_change_no_id_metric_or_weight(train, base, rewards):
         assert (usual.path / name).read_bytes() == (without.path / name).read_bytes()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("overrides", [(), ("evaluation.average_power=null", "evaluation.mean_of_sets=true")])
 def test_the_greedy_result_can_be_added_later(train, base, tmp_path, overrides):
     settings, size = ("evaluation.final_problems=10", *overrides), EvaluationSize(4, 10)
@@ -161,6 +162,7 @@ def test_the_greedy_result_can_be_added_later(train, base, tmp_path, overrides):
     assert not lacks_greedy_metrics(after["metrics"])
 
 
+@pytest.mark.long
 def test_evaluate_and_reevaluate_give_the_same_greedy_accuracy(train, base, tmp_path):
     record = train("a")
     in_trial = greedy_metrics(record)
