@@ -40,7 +40,7 @@ _CALL_MARKUP = re.compile(  # in tags, as Llama 3 writes it, or in plain text
 )
 OPENRLHF_ADVICE = (
     "OpenRLHF's form, whose `queries` begin with the prompt. minrl passes responses alone: rename `queries` to "
-    "`completions` and `labels` to the column of answers, and return a list of numbers (docs/reference/rewards.md)"
+    "`solution_strs` and `labels` to `ground_truths`, and return a list of numbers (docs/reference/rewards.md)"
 )
 
 
@@ -260,7 +260,7 @@ def _is_multi_turn(rollout: Rollout) -> bool:
 
 def _build_argument(name: str, convention: CallingConvention, rollout: Rollout, row: RewardRow) -> Any:
     """One response's value of an argument. Cells and messages are copies, because a function may change them."""
-    if convention is CallingConvention.verl_batch and name in VERL_BATCH_ARGS:
+    if name in VERL_BATCH_ARGS and (convention is CallingConvention.verl_batch or name not in row.columns):
         name = name.removesuffix("s")
     if name == "response" and convention is CallingConvention.plain:
         return rollout.problem.thinking_tag + rollout.response

@@ -12,7 +12,7 @@ from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.records.trial_ids import compute_trial_and_base_ids
 from minrl.trainer.rollout import Verdict
-from tests.trainer.rewards.test_reward_functions import TEXT, configured, folder, graded, write
+from tests.trainer.rewards.test_reward_functions import CHAT, TEXT, configured, folder, graded, write
 
 __all__ = ["folder"]
 
@@ -74,12 +74,15 @@ def test_a_column_that_replaces_a_default_is_named_and_the_advice_works(paramete
     assert "task.reward_params.score=VALUE" in capsys.readouterr().err
 
 
-def test_the_form_of_openrlhf_gets_advice_that_works():
+@pytest.mark.parametrize(
+    "row", [TEXT, {"prompt": CHAT, "label": "7"}, {"prompt": CHAT, "reward_model": {"ground_truth": "7"}}]
+)
+def test_the_form_of_openrlhf_gets_advice_that_works(row):
     code = "def f(queries, prompts, labels, **kwargs):\n    return [a.endswith(b) for a, b in zip(queries, labels)]\n"
     with pytest.raises(ConfigError, match="OpenRLHF"):
-        graded(configured(code))
-    write("adapted.py", code.replace("queries", "completions").replace("labels", "answer"))
-    assert graded(configured(code, name="adapted.py:f")).scores == (1.0, 0.0)
+        graded(configured(code, row=row))
+    write("adapted.py", code.replace("queries", "solution_strs").replace("labels", "ground_truths"))
+    assert graded(configured(code, row=row, name="adapted.py:f")).scores == (1.0, 0.0)
 
 
 @pytest.mark.parametrize(
