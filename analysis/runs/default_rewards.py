@@ -51,5 +51,5 @@ def label_default_rewards(table: pd.DataFrame) -> pd.DataFrame:
     ]
     if table.loc[is_default, REWARD_COLUMN].nunique() < 2:
         return table
-    rewards = table[REWARD_COLUMN].astype(object).mask(is_default, DEFAULT_LABEL)
+    rewards = table[REWARD_COLUMN].astype(object).mask(pd.Series(is_default, index=table.index), DEFAULT_LABEL)
     return table.assign(**{REWARD_COLUMN: rewards})

@@ -83,7 +83,8 @@ def _list_datasets(params: Mapping[str, Any], folder: Path) -> list[tuple[Path, 
     sets = params.get("eval") or {}
     if not isinstance(sets, dict):
         sets = {Path(sets).stem: sets} if isinstance(sets, str) else {Path(path).name: path for path in sets}
-    shared = ColumnSettings(**{key: params.get(key) for key in COLUMN_SETTING_KEYS})
+    values: dict[str, Any] = {key: params.get(key) for key in COLUMN_SETTING_KEYS}
+    shared = ColumnSettings(**values)
     by_set = assign_column_settings(shared.with_question_file(params.get("question_file")), params.get("columns"), sets)
     files = {TRAIN_SET_NAME: params.get("train"), **sets}
     return [(folder / Path(file).expanduser(), by_set[name]) for name, file in files.items() if file]

@@ -31,7 +31,7 @@ class DataTask(MathTask):
     heldout_is_mixed = False
     has_environment_reset = False  # set by `load_task`
 
-    __init__ = partialmethod(MathTask.__init__, instruction="", chat=None)  # type: ignore[assignment]
+    __init__ = partialmethod(MathTask.__init__, instruction="", chat=None)
 
     def reward_row(self, problem: Problem) -> RewardRow:
         source, row, original = self._origins[problem.id]
