@@ -96,7 +96,7 @@ def _choose_result_evaluation(runs: Runs) -> str:
 def _find_greedy_key(runs: Runs) -> str:
     key = _choose_result_evaluation(runs) + choose_runs_measure(runs).greedy_metric
     if key not in runs.logged:
-        raise ConfigError("the result of these runs has no greedy evaluation: add it with `minrl reevaluate`")
+        raise ConfigError("the result of these runs has no greedy evaluation: add it with `minrl reevaluate --greedy`")
     return key
 
 
