@@ -38,7 +38,7 @@ from tests.trainer.forked_ranks import ForkedLauncher
 
 CODE = '''
 def sums(response, answer):
-    return response.endswith(f"#{answer}")
+    return 2 * response.endswith(f"#{answer}") + len(response) / 100  # unlike the rewards of any preset
 
 def boxed(response, answer, bonus=0):
     return bonus + (f"{{{answer}}}" in response)
@@ -224,7 +224,9 @@ REWARD = "task.reward=effects.py:sums"
         *(
             pytest.param([*method, *grader], marks=[pytest.mark.long, pytest.mark.thorough])
             for method in (
-                *([f"algorithm={name}"] for name in ("grpo", "raftpp", "nsr", "ppo", "dpo", "dapo")),
+                *([f"algorithm={name}"] for name in ("grpo", "nsr", "dpo", "dapo")),
+                ["algorithm=raftpp", "rollout.prompts_per_step=32"],  # an update needs correct responses of two lengths
+                ["algorithm=ppo", "algorithm.critic_lr_scale=0.1"],  # a critic that overshoots is never clipped
                 ["algorithm=reinforce", "trainer.updates_per_step=1"],
             )
             for grader in ([], [REWARD])
