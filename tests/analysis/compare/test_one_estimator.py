@@ -14,6 +14,7 @@ from minrl.analysis.figures.findings import get_variant_display_names
 from minrl.analysis.publication.tables.final import compute_final_scores
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR
 from minrl.analysis.runs.manifest import read_manifest
+from minrl.analysis.runs.settings import list_control_variants
 from minrl.api.opening import open_study
 from minrl.dashboards.documents import build_document
 from minrl.dashboards.documents.session import DashboardSession
@@ -84,7 +85,8 @@ def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
         }
 
     starred = {of: cell.replace(" *", " points") for of, cell in cells(1, 100).items() if cell.endswith("*")}
-    effects = {of: cell.partition(" ")[0] + " points" for of, cell in starred.items()}
+    headline = {of: cell for of, cell in starred.items() if of not in list_control_variants(runs)}
+    effects = {of: cell.partition(" ")[0] + " points" for of, cell in headline.items()}
 
     printed = minrl("compare", sweep, "--against", against, "--markdown").stdout
     lines = [[cell.strip() for cell in line.split("|")[1:3]] for line in printed.splitlines() if line.startswith("|")]
@@ -93,7 +95,7 @@ def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
 
     finding = study.figure("differences", against=against).layout.meta["finding"]
     assert finding.startswith(f"In {study.compare(rows.index[0], against).label}, ")
-    assert named(finding, get_variant_display_names(labels)) == starred
+    assert named(finding, get_variant_display_names(labels)) == headline
 
     summary = build_document(shown, "summary", {})
     assert [row[3] for row in summary["answer"]["rows"][1:]] == [*map(in_points, cells(LOSSLESS_DIGITS).values())]
@@ -101,7 +103,7 @@ def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
     for of, cell in cells(LOSSLESS_DIGITS).items():
         assert pictured[of]["difference"].replace("\N{MINUS SIGN}", "-") == in_points(cell).partition(" ")[0]
         assert bool(pictured[of]["side"]) == (of in starred)
-    assert all(pictured[of]["name"] in summary["findings"][0] for of in starred)
+    assert all(pictured[of]["name"] in summary["findings"][0] for of in headline)
 
     for of, row in rows.iterrows():
         alone = study.compare(of, against)
