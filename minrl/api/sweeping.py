@@ -17,6 +17,7 @@ from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
 from minrl.core.former import print_note_once
 from minrl.core.seeds import parse_seeds
+from minrl.core.slurm import read_current_attempt
 from minrl.core.terminal import escape_unprintable, open_console
 from minrl.core.values import pluralize
 from minrl.sweeps.file.changes import (
@@ -43,8 +44,9 @@ from minrl.sweeps.planning.code import hash_from_copy
 from minrl.sweeps.planning.edits import ACCEPT_EDIT
 from minrl.sweeps.planning.plan_changes import format_changes
 from minrl.sweeps.planning.retraining import RERUN_CHANGED, RETRAIN
-from minrl.sweeps.planning.submissions import get_submission_file, is_own_submission
+from minrl.sweeps.planning.submissions import SubmissionRecord, get_submission_file, is_own_submission
 from minrl.sweeps.planning.submitted_sweep import (
+    choose_job_submission,
     enter_submitted_folders,
     read_last_submission,
     rebuild_submitted_spec,
@@ -55,9 +57,13 @@ from minrl.sweeps.progress.conclusion import print_next_commands
 from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.running.submitting import list_plan_changes
 from minrl.sweeps.running.sweep_checks import check_machine
+from minrl.sweeps.slurm.roles import JobRole, choose_job_role
 from minrl.sweeps.storage.objects import ObjectStorage
+from minrl.sweeps.storage.shared_folder import open_shared_sweep_folder
+from minrl.sweeps.storage.slurm_jobs import JobCommand
 from minrl.sweeps.studies.rehearsal.results import Rehearsal
 from minrl.trainer.records.tracking.store import choose_store_for_training
+from minrl.trainer.records.trial_ids import hash_json
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -86,6 +92,9 @@ class SweepRequest:
     changes: SweepChanges = NO_CHANGES
     accept_edit: Sequence[str] = ()
     keep_code: bool | None = None
+    follow: str | None = None  # the sweep whose newest submission runs, in place of a new one
+    job_command: JobCommand | None = None
+    resume: str | None = None  # the sweep whose last submission is submitted again, in place of the file
     detach: bool = False
     waits: bool = True  # for the end of a sweep that another process runs
     may_ask: bool = False  # in a terminal, before finished trials are trained again
@@ -95,6 +104,8 @@ class SweepRequest:
         if self.retrain and self.until_decided is not None:
             raise ConfigError("--until-decided submits several times: first run the sweep with only --retrain")
         runs_dir = self.runs_dir.resolve()
+        if (name := self.follow or self.resume) is not None:
+            return self._build_job_submission(runs_dir, name)
         if self.names_existing_sweep():
             return self._build_resumption(runs_dir)
         spec = self._load_sweep_spec(runs_dir)
@@ -145,6 +156,7 @@ class SweepRequest:
             keep_code=self.keep_code,
             write_pages=write_mlflow_pages,
             allow_code=tuple(self.allow_code),
+            job_command=self.job_command,
             waits=self.waits or self.until_decided is not None,
         )
 
@@ -172,10 +184,43 @@ class SweepRequest:
         if option := next((option for option, value in changing.items() if value), None):
             raise ConfigError(f"a sweep's name only resumes it: for {option}, give its file, {spec.source}")
         submission = self._apply_options(spec, runs_dir, select_resumed_trials(record, spec, self.changes))
-        submission = replace(submission, resumes=record, reuse=tuple(map(_resolve_if_file, self.reuse)))
-        if self.allow_code or _is_own_resumption(submission):
-            enter_submitted_folders(record, spec.folder)
-        return submission
+        submission = replace(submission, reuse=tuple(map(_resolve_if_file, self.reuse)))
+        return self._resume(
+            submission, record, is_own_submission(get_submission_file(runs_dir / self.file, record.name))
+        )
+
+    def _build_job_submission(self, runs_dir: Path, name: str) -> Submission:
+        """What was submitted, whatever is in the files by now. Options that would change the plan do not apply."""
+        sweep_dir = open_shared_sweep_folder(name, runs_dir, self.storage).path
+        record, is_trusted = choose_job_submission(sweep_dir, self.file)
+        spec = replace(rebuild_submitted_spec(record, runs_dir), name=sweep_dir.name)
+        submission = self._apply_options(spec, runs_dir, select_resumed_trials(record, spec, NO_CHANGES))
+        submission = replace(
+            submission, follows=self.follow is not None, retrain=None, rerun_changed=False, accept_edits=(), reuse=()
+        )
+        return self._resume(submission, record, is_trusted)
+
+    def _resume(self, submission: Submission, record: SubmissionRecord, is_trusted: bool) -> Submission:
+        if self.allow_code or is_trusted:
+            enter_submitted_folders(record, submission.spec.folder)
+        return replace(submission, resumes=record, trusts_resumed=is_trusted)
+
+    def for_slurm_job(self) -> SweepRequest:
+        """This request as a job script makes it (`sweeps.slurm.roles`). Outside such a script, it stays as it is."""
+        attempt = read_current_attempt()
+        if attempt is None or not self.may_ask or can_ask_user() or self.follow or self.until_decided:
+            return self
+        options = [self.changes, self.add_seeds, self.confirm, self.retrain, self.rerun_changed, self.keep_code]
+        options += [tuple(self.accept_edit), tuple(self.reuse)]
+        command = JobCommand(attempt, hash_json([self.file, repr(options)]))
+        changes_plan = self.changes != NO_CHANGES or self.keep_code is not None or any(options[1:])
+        choice = choose_job_role(command, self.file, self.runs_dir.resolve(), self.storage, changes_plan)
+        if choice.role is JobRole.submits:
+            return replace(self, job_command=command)
+        print_note_once(f"this job runs {choice.sweep} as it was last submitted: {choice.reason}")
+        if choice.role is JobRole.resumes:
+            return replace(self, job_command=command, resume=choice.sweep)
+        return replace(self, follow=choice.sweep)
 
     def check_consent(self, submission: Submission) -> None:
         """Raises `ConfigError` unless the command of a custom trainer may run."""
@@ -183,7 +228,7 @@ class SweepRequest:
             return
         if submission.resumes is None:
             require_command_consent(submission.spec, submission.runs_dir, self.allow_command)
-        elif not self.allow_command and not _is_own_resumption(submission):
+        elif not self.allow_command and not submission.trusts_resumed:
             confirm_command(submission.spec)  # a consent in the runs folder may be someone else's, too
 
     def confirm_training_again(self, submission: Submission) -> None:
@@ -207,11 +252,6 @@ class SweepRequest:
         return spec
 
 
-def _is_own_resumption(submission: Submission) -> bool:
-    record = submission.resumes
-    return record is not None and is_own_submission(get_submission_file(submission.sweep_dir, record.name))
-
-
 def _resolve_if_file(archive: str) -> str:
     return os.path.abspath(archive) if os.path.isfile(archive) else archive
 
@@ -220,16 +260,44 @@ def run_sweep(request: SweepRequest) -> tuple[str, int]:
     """Trains the unfinished trials. Returns the sweep's name and the exit code."""
     if request.machine is not None:
         raise ConfigError("--machine needs --dry-run: it plans a sweep for another machine")
-    submission = request.build_submission()
+    request = request.for_slurm_job()
+    submission = _confirm_submission(request, request.build_submission())
+    if not request.detach:
+        return _run_submission(request, submission)
+    name, exit_code = call_in_child(f"{__name__}:_run_detached", request, submission, may_detach=True)
+    return name, exit_code
+
+
+def submit_slurm_sweep(request: SweepRequest, sbatch_options: Sequence[str], is_dry_run: bool = False) -> str:
+    """Records the submission, and queues the Slurm jobs that it lacks. Returns the sweep's name."""
+    from minrl.sweeps.slurm.submitting import print_slurm_plan, submit_to_slurm  # only this command needs them
+
+    unsupported = {
+        "--address": (request.address, "minrl starts Ray in the job"),
+        "--storage": (request.storage, "the jobs share the runs folder"),
+        "--until-decided": (request.until_decided or request.max_seeds, "add seeds with --add-seeds"),
+        "--machine": (request.machine, "plan for other GPUs with `minrl sweep --dry-run`"),
+        "--follow": (request.follow, "that is what the jobs do"),
+    }
+    for option, (value, reason) in unsupported.items():
+        if value is not None:
+            raise ConfigError(f"--slurm does not support {option}: {reason}")
+    submission = replace(request.build_submission(), by_slurm=True)
+    if is_dry_run:
+        print_slurm_plan(submission, sbatch_options, open_console())
+    else:
+        submit_to_slurm(_confirm_submission(request, submission), sbatch_options, open_console())
+    return submission.spec.name
+
+
+def _confirm_submission(request: SweepRequest, submission: Submission) -> Submission:
+    """Asks the user what needs a yes, and keeps the changes of the command line in a file."""
     request.confirm_training_again(submission)
     is_changed = request.changes != NO_CHANGES and submission.resumes is None
     if is_changed and submission.spec.program is None and request.confirm is None:
         submission = _write_changed_sweep_file(request, submission)
     request.check_consent(submission)
-    if not request.detach:
-        return _run_submission(request, submission)
-    name, exit_code = call_in_child(f"{__name__}:_run_detached", request, submission, may_detach=True)
-    return name, exit_code
+    return submission
 
 
 def _run_detached(request: SweepRequest, submission: Submission) -> tuple[str, int]:
@@ -251,8 +319,10 @@ def _run_detached(request: SweepRequest, submission: Submission) -> tuple[str, i
 
 
 def _run_submission(request: SweepRequest, submission: Submission) -> tuple[str, int]:
-    from minrl.sweeps.ray_tune.submission import submit_sweep  # only here, because a dry run does not need it
+    from minrl.sweeps.ray_tune.submission import follow_sweep, submit_sweep  # a dry run does not need them
 
+    if submission.follows:
+        return submission.spec.name, follow_sweep(submission, open_console())
     if request.until_decided is not None:
         from minrl.sweeps.studies.claims.deciding import submit_until_decided  # only here, because it needs pandas
 
@@ -296,8 +366,9 @@ def run_sweep_worker(request: SweepRequest, variants: Sequence[str] = (), seeds:
     """Trains free trials next to other workers, and returns the exit code. variants, seeds: those to train again."""
     from minrl.sweeps.running.workers.worker import run_worker  # only here, because other commands do not need it
 
+    request = request.for_slurm_job()
     submission = request.build_submission()
-    if variants or seeds is not None:
+    if (variants or seeds is not None) and not submission.follows:
         if not request.retrain:
             raise ConfigError("a worker trains all trials: --variants and --seeds only choose those for --retrain")
         submission = replace(submission, retrain=_select_planned_trials(submission, variants, seeds))

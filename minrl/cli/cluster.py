@@ -3,17 +3,30 @@
 from __future__ import annotations
 
 from pathlib import Path, PurePosixPath
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
 from minrl.cli.help import PlainHelpCommand, make_typer_app
 from minrl.cli.options import RunsDir, StoredSweep, SubmittedAt
+from minrl.core.errors import ConfigError
 
 Address = Annotated[
-    str, typer.Option(envvar="RAY_ADDRESS", help="Job server of the Ray cluster, usually http://HEAD:8265.")
+    str | None, typer.Option(envvar="RAY_ADDRESS", help="Job server of the Ray cluster, usually http://HEAD:8265.")
 ]
 SweepName = Annotated[str, typer.Argument(help="Name of the sweep.")]
+
+
+AFTER_DASHES_KEY = "minrl.after_dashes"  # in the context's `meta`
+
+
+class SubmitCommand(PlainHelpCommand):
+    """Keeps the words after ``--`` apart from minrl's own."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        end = args.index("--") if "--" in args and "--slurm" in args else len(args)
+        ctx.meta[AFTER_DASHES_KEY] = args[end + 1 :]
+        return super().parse_args(ctx, args[:end])
 
 
 submit_app = make_typer_app()
@@ -21,40 +34,77 @@ submit_app = make_typer_app()
 
 @submit_app.command(
     "submit",
-    cls=PlainHelpCommand,
+    cls=SubmitCommand,
     context_settings={
-        "allow_extra_args": True,  # options for `minrl sweep`, which reads them on the cluster
+        "allow_extra_args": True,  # options of `minrl sweep`
         "ignore_unknown_options": True,
     },
 )
 def submit_command(
     context: typer.Context,
     file: Annotated[str, typer.Argument(help="Sweep file, or name of a built-in sweep.")],
-    address: Address,
-    runs_dir: Annotated[str, typer.Option(metavar="PATH", help="Runs folder that all nodes share.")],
+    address: Address = None,
+    runs_dir: Annotated[
+        str | None,
+        typer.Option(metavar="PATH", help="Runs folder that all nodes share; with --slurm, default: the usual one."),
+    ] = None,
     wait: Annotated[
-        bool,
-        typer.Option("--wait/--no-wait", help="Show the output until the sweep ends. Ctrl-C does not stop the sweep."),
-    ] = True,
+        bool | None,
+        typer.Option(
+            "--wait/--no-wait",
+            help="Show the output until the sweep ends; default: only on Ray. Ctrl-C does not stop the sweep.",
+            show_default=False,
+        ),
+    ] = None,
     requirements: Annotated[
         Path | None,
         typer.Option(
             metavar="FILE",
             exists=True,
             dir_okay=False,
-            help="Requirements file with packages to install on the nodes for this sweep.",
+            help="Requirements file with packages to install on Ray's nodes for this sweep.",
         ),
     ] = None,
+    slurm: Annotated[
+        bool, typer.Option("--slurm", help="Queue Slurm jobs from this login node. Options after -- go to sbatch.")
+    ] = False,
 ) -> None:
-    """Run a sweep on a Ray cluster. This machine may be switched off afterwards.
+    """Run a sweep on Slurm or on a Ray cluster. You may log out afterwards.
 
+    [bold]minrl submit my.yaml --slurm -- --partition=gpu --time=12:00:00[/]
+    [bold]minrl submit my.yaml --slurm --dry-run[/]      print the job script
     [bold]minrl submit my.yaml --address http://head:8265 --runs-dir /shared/runs[/]
 
-    Sends the sweep file and the Python and YAML files next to it. All options of
-    `minrl sweep` work, for example --add-seeds 5-9. Submit again to resume, or to
-    change the running sweep.
+    The options of `minrl sweep` work, for example --add-seeds 5-9. Submit again to
+    resume, or to change the running sweep.
+
+    Slurm's jobs ask for the resources of a trial, and requeue themselves until the
+    sweep has ended. --concurrency sets their number. A Ray cluster gets the sweep
+    file, and the Python and YAML files next to it.
     """
-    from minrl.core.errors import ConfigError
+    if slurm:
+        from minrl.cli.slurm import submit_from_arguments
+
+        source = context.get_parameter_source("address")
+        if requirements is not None:
+            raise ConfigError("--slurm does not support --requirements: the jobs use this Python environment")
+        arguments = [file, *context.args, *([] if runs_dir is None else [f"--runs-dir={runs_dir}"])]
+        if source is not None and source.name == "COMMANDLINE":
+            arguments.append(f"--address={address}")
+        sweep_dir = submit_from_arguments(arguments, context.meta[AFTER_DASHES_KEY])
+        if wait and sweep_dir is not None:
+            logs_command(sweep_dir.name, runs_dir=sweep_dir.parent)
+    elif address is None:
+        raise ConfigError("where should the sweep run? Add --slurm, or the --address of a Ray cluster")
+    elif runs_dir is None:
+        raise ConfigError("--address needs --runs-dir: name a folder that all nodes share, such as /shared/runs")
+    else:
+        _submit_to_ray(file, context.args, address, runs_dir, wait is not False, requirements)
+
+
+def _submit_to_ray(
+    file: str, arguments: list[str], address: str, runs_dir: str, wait: bool, requirements: Path | None
+) -> None:
     from minrl.core.terminal import open_console
     from minrl.sweeps.file.spec import SPECS_DIR, find_sweep_file, load_spec
     from minrl.sweeps.other_trainers.consent import ALLOW_COMMAND, confirm_command
@@ -64,8 +114,8 @@ def submit_command(
         raise ConfigError(f"--runs-dir {runs_dir} is a path on the cluster's nodes: write it from /, as /shared/runs")
     path = find_sweep_file(file)
     spec, built_in = load_spec(path), path.parent == SPECS_DIR
-    options = [option for option in context.args if option != "--detach"]  # the cluster would end such a process
-    wait = wait and "--detach" not in context.args
+    options = [option for option in arguments if option != "--detach"]  # the cluster would end such a process
+    wait = wait and "--detach" not in arguments
     if spec.program is not None and not built_in and ALLOW_COMMAND not in options:
         confirm_command(spec)  # here, because the cluster has no terminal
         options = [*options, ALLOW_COMMAND]
@@ -89,7 +139,7 @@ def logs_command(
 ) -> None:
     """Show the output of a sweep until it ends. Ctrl-C does not stop the sweep.
 
-    [bold]minrl logs my_ablation[/]                              of `minrl sweep`, or of all workers
+    [bold]minrl logs my_ablation[/]                              of `minrl sweep`, or of all workers and jobs
     [bold]minrl logs my_ablation --address http://head:8265[/]   of a submitted sweep
 
     Each trial also has a log.txt in its folder.
@@ -98,7 +148,7 @@ def logs_command(
 
     from minrl.core.terminal import open_console
     from minrl.sweeps.progress.logs import follow_logs
-    from minrl.sweeps.running.repair.leftovers import is_sweep_running
+    from minrl.sweeps.running.repair.leftovers import watch_sweep_activity
     from minrl.sweeps.storage.shared_folder import open_shared_sweep_folder
 
     console = open_console()
@@ -114,5 +164,5 @@ def logs_command(
         return
     shared = open_shared_sweep_folder(sweep, runs_dir, storage)
     with suppress(KeyboardInterrupt):
-        for text in follow_logs(shared, lambda: follow and is_sweep_running(shared)):
+        for text in follow_logs(shared, watch_sweep_activity(shared) if follow else lambda: False):
             console.print(text, end="", soft_wrap=True)

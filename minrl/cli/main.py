@@ -52,7 +52,7 @@ COMMANDS = {
     "doctor": ("repair:doctor_command", _SWEEPS, "Find and repair corrupted files."),
     "sync": ("repair:sync_command", _SWEEPS, "Send missing metrics to MLflow."),
     "work": ("work:work_command", "Clusters", "Train free trials of a sweep, next to other workers."),
-    "submit": ("cluster:submit_app", "Clusters", "Run a sweep on a Ray cluster."),
+    "submit": ("cluster:submit_app", "Clusters", "Run a sweep on Slurm, or on a Ray cluster."),
     "train": ("train:train_command", "Models and data", "Train one model, without Ray."),
     "base": ("base:base_command", "Models and data", "Train the base model, and show its accuracy."),
     "evaluate": ("evaluate:evaluate_command", "Models and data", "Measure the accuracy of a model."),

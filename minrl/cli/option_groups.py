@@ -10,12 +10,14 @@ import inspect
 from collections.abc import Callable
 from dataclasses import fields, is_dataclass
 from functools import wraps
-from typing import Annotated, Any, get_args, get_type_hints
+from typing import Annotated, Any, TypeVar, get_args, get_type_hints
+
+Result = TypeVar("Result")
 
 _PARAMETER_KIND = inspect.Parameter.POSITIONAL_OR_KEYWORD
 
 
-def with_option_groups(command: Callable[..., None]) -> Callable[..., None]:
+def with_option_groups(command: Callable[..., Result]) -> Callable[..., Result]:
     """Shows Typer the fields of each parameter that is a dataclass, and passes their values as that dataclass."""
     declared = inspect.signature(command, eval_str=True).parameters
     groups: dict[str, Any] = {
@@ -29,13 +31,13 @@ def with_option_groups(command: Callable[..., None]) -> Callable[..., None]:
     signature = inspect.Signature(parameters)
 
     @wraps(command)
-    def call(*arguments: Any, **options: Any) -> None:
+    def call(*arguments: Any, **options: Any) -> Result:
         values = dict(signature.bind(*arguments, **options).arguments)
         group_instances = {
             name: group(**{field.name: values.pop(field.name, field.default) for field in fields(group)})
             for name, group in groups.items()
         }
-        command(**values, **group_instances)
+        return command(**values, **group_instances)
 
     call.__signature__ = signature  # type: ignore[attr-defined]
     call.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}

@@ -103,6 +103,14 @@ AcceptEdit = Annotated[
         show_default=False,
     ),
 ]
+Follow = Annotated[
+    str | None,
+    typer.Option(
+        metavar="SWEEP",
+        help="For job scripts: run the newest submission of this sweep, and submit nothing.",
+        show_default=False,
+    ),
+]
 DryRun = Annotated[
     bool, typer.Option("--dry-run", help="List the trials, their memory and time, and what this machine lacks.")
 ]

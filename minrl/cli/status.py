@@ -50,8 +50,7 @@ def status_command(
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
     from minrl.sweeps.planning.ledger import list_sweep_names, make_no_sweep_error
-    from minrl.sweeps.progress.resume_hint import describe_how_to_resume
-    from minrl.sweeps.running.repair.leftovers import describe_runners
+    from minrl.sweeps.running.repair.leftovers import describe_sweep_activity
     from minrl.sweeps.running.start_log import describe_failed_starts, read_start_log
     from minrl.sweeps.storage.shared_folder import SharedFolder, open_shared_sweep_folder
 
@@ -92,7 +91,7 @@ def status_command(
         print_sweep_status(shared_folder.path, trials, console)
         for line in describe_failed_starts(read_start_log(shared_folder)):
             console.print(line, soft_wrap=True)
-        for line in describe_runners(shared_folder) or describe_how_to_resume(shared_folder.path, storage):
+        for line in describe_sweep_activity(shared_folder, storage):
             console.print(line, soft_wrap=True)
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +18,7 @@ from minrl.sweeps.progress.history import describe_submissions, list_submitted_s
 from minrl.sweeps.progress.matrix import render_status_matrix
 from minrl.sweeps.progress.table import build_trial_table, format_state_counts, print_trial_details
 from minrl.sweeps.progress.views import SweepProgress, load_progress_timing, watch_sweep
-from minrl.sweeps.running.repair.leftovers import is_sweep_running, read_waiting_lines
+from minrl.sweeps.running.repair.leftovers import read_waiting_lines, watch_sweep_activity
 from minrl.sweeps.running.start_log import read_start_log, summarize_failed_starts
 from minrl.sweeps.storage.shared_folder import SharedFolder
 
@@ -106,7 +105,7 @@ def watch_until_finished(shared: SharedFolder, console: Console) -> bool:
         console.print(progress.description, soft_wrap=True)
     try:
         with shared.keep_refreshed():
-            watch_sweep(console, progress, partial(is_sweep_running, shared))
+            watch_sweep(console, progress, watch_sweep_activity(shared))
     except KeyboardInterrupt:
         return False
     return True

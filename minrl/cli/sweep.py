@@ -11,6 +11,7 @@ from minrl.cli.option_groups import options_to_kwargs, with_option_groups
 from minrl.cli.options import (
     AcceptEdit,
     DryRun,
+    Follow,
     LocationOptions,
     PermissionOptions,
     ReportingOptions,
@@ -68,6 +69,7 @@ class SweepOptions:
             help="Like --retrain, but only for trials that an earlier version of minrl computed differently.",
         ),
     ] = False
+    follow: Follow = None
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from minrl.cli.option_groups import options_to_kwargs, with_option_groups
-from minrl.cli.options import AcceptEdit, LocationOptions, PermissionOptions, ReportingOptions, Retrain
+from minrl.cli.options import AcceptEdit, Follow, LocationOptions, PermissionOptions, ReportingOptions, Retrain
 
 
 @with_option_groups
@@ -20,6 +20,7 @@ def work_command(
     retrain: Retrain = False,
     variants: Annotated[str | None, typer.Option(metavar="NAMES", help="With --retrain: only these variants.")] = None,
     seeds: Annotated[str | None, typer.Option(metavar="SEEDS", help="With --retrain: only these seeds.")] = None,
+    follow: Follow = None,
 ) -> None:
     """Train free trials of a sweep, one at a time, next to other workers.
 
@@ -51,6 +52,7 @@ def work_command(
     request = SweepRequest(
         file=file,
         retrain=retrain,
+        follow=follow,
         accept_edit=accept_edit or (),
         may_ask=True,
         **options_to_kwargs(location, reporting, consent),

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.code_copy import CodeCopy, differs_from_file, read_from_copy
-from minrl.core.errors import ConfigError
+from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.seeds import parse_seeds
 from minrl.sweeps.file.changes import ALL_TRIALS, NO_CHANGES, SweepChanges, TrialSelection, select_variants
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, list_built_in_sweeps, load_spec
@@ -23,6 +23,7 @@ from minrl.sweeps.planning.submissions import (
     SubmissionRecord,
     get_submission_file,
     is_own_submission,
+    list_submission_files,
     load_code,
     read_submission,
 )
@@ -55,6 +56,27 @@ def read_last_submission(sweep_dir: Path) -> SubmissionRecord:
             f"{sweep_dir} has no record of its submission: give its file, {plan.get('file', 'NAME.yaml')}"
         )
     return read_submission(file)
+
+
+def choose_job_submission(sweep_dir: Path, file: str) -> tuple[SubmissionRecord, bool]:
+    """The submission from which a job starts, and whether this user has made it: the newest own one, or else the last.
+
+    Nodes may lack the home folder with the user's receipts. So the record's owner is enough if the job names its file.
+    """
+    last = read_last_submission(sweep_dir)
+    for stored in reversed(list_submission_files(sweep_dir)):
+        has_receipt = is_own_submission(stored)
+        if has_receipt or stored.stat().st_uid == os.getuid():
+            with suppress(DamagedError):  # `minrl doctor` reports it
+                record = read_submission(stored)
+                if record.number <= last.number and (has_receipt or is_submission_of_file(record, file)):
+                    return record, True
+    return last, False
+
+
+def is_submission_of_file(record: SubmissionRecord, file: str) -> bool:
+    submitted = Path(record.folder, Path(record.plan["file"]).name)
+    return Path(file).resolve() == submitted.resolve()
 
 
 def rebuild_submitted_spec(record: SubmissionRecord, runs_dir: Path) -> SweepSpec:
@@ -152,16 +174,16 @@ def load_submitted_trials(record: SubmissionRecord, sweep_dir: Path, folder: Pat
 
 
 def plan_resumed_trials(
-    record: SubmissionRecord, sweep_dir: Path, folder: Path, allowed: Sequence[str]
+    record: SubmissionRecord, sweep_dir: Path, folder: Path, allowed: Sequence[str], is_trusted: bool
 ) -> list[PlannedTrial]:
     """`load_submitted_trials` for a user who resumes them. allowed: the names after ``--allow-code``.
 
-    Raises `ConfigError` if someone else has submitted code that is not allowed.
+    Raises `ConfigError` for code that is neither trusted nor allowed.
     """
     trials = load_submitted_trials(record, sweep_dir, folder)
     versions = {version for trial in trials for version in trial.code.items()}
     edited = {file for file, content in versions if differs_from_file(content, file)}
-    if not is_own_submission(get_submission_file(sweep_dir, record.name)):
+    if not is_trusted:
         _check_foreign_code(trials, sorted(os.path.relpath(file, folder) for file in edited), allowed)
     return [
         trial if edited.isdisjoint(trial.code) else replace(trial, kept_from=record.number)  # see `use_kept_code`

@@ -18,6 +18,7 @@ from minrl.core.nonfatal import NonfatalStream
 from minrl.core.repeater import PeriodicThread
 from minrl.core.terminal import open_console
 from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.slurm_jobs import list_job_scripts
 from minrl.sweeps.storage.sync import LOGS_DIR
 
 SWEEP_LOG = "the log of the sweep"  # for a warning if it fails
@@ -39,8 +40,11 @@ class SweepLog(RenderHook):
 
 
 @contextmanager
-def save_output(shared: SharedFolder, console: Console) -> Iterator[SweepLog]:
-    """Writes what `console` prints within the block to a new log of the sweep."""
+def save_output(shared: SharedFolder, console: Console) -> Iterator[SweepLog | None]:
+    """Writes what `console` prints within the block to a new log of the sweep, unless Slurm writes one already."""
+    if _is_output_in_folder(shared.path / LOGS_DIR):
+        yield None
+        return
     file = shared.path / LOGS_DIR / f"{datetime.now(UTC):%Y%m%d-%H%M%S}-{socket.gethostname()}-{os.getpid()}.txt"
     file.parent.mkdir(exist_ok=True)
 
@@ -61,6 +65,12 @@ def save_output(shared: SharedFolder, console: Console) -> Iterator[SweepLog]:
         publish()
 
 
+def _is_output_in_folder(folder: Path) -> bool:
+    with suppress(OSError):
+        return any(os.path.samestat(os.fstat(1), file.stat()) for file in folder.glob("slurm-*"))
+    return False
+
+
 def follow_logs(shared: SharedFolder, is_running: Callable[[], bool]) -> Iterator[str]:
     """Yields all logs, oldest first, and then their new text while the sweep runs. A heading names each log."""
     offsets: dict[str, int] = {}
@@ -76,7 +86,9 @@ def follow_logs(shared: SharedFolder, is_running: Callable[[], bool]) -> Iterato
             yield text if name == last_name else f"==> {name} <==\n{text}"
             last_name = name
         if not was_running:
-            if not offsets:
+            if not offsets and list_job_scripts(shared.path):
+                yield f"{shared.path.name} has no log yet, because none of its Slurm jobs has started\n"
+            elif not offsets:
                 yield f"{shared.path.name} has no log of its own: see log.txt in the folders of its trials\n"
             return
         time.sleep(POLL_S)

@@ -12,6 +12,7 @@ from minrl.core.terminal import escape_unprintable
 from minrl.sweeps.file.spec import list_built_in_sweeps
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialState, read_ledger
 from minrl.sweeps.planning.submissions import SUBMISSION_KEY, get_submission_file, read_submission
+from minrl.sweeps.storage.slurm_jobs import list_job_scripts
 from minrl.trainer.records.plan import read_plan
 
 
@@ -33,7 +34,8 @@ def describe_how_to_resume(sweep_dir: Path, storage: str | None = None) -> list[
             argument = str(Path(record.folder, argument))
     if not unfinished:
         return []
-    arguments = shlex.join([verb, argument, *(("--storage", storage) if storage else ())])
+    words = [verb, argument, *(("--storage", storage) if storage else ())]
+    arguments = shlex.join(["submit", argument, "--slurm"] if list_job_scripts(sweep_dir) else words)
     return [
         escape_unprintable(f"nothing runs this sweep: `{format_cli_command(arguments, sweep_dir.parent)}` resumes it")
     ]

@@ -25,8 +25,9 @@ from minrl.sweeps.ray_tune.scheduling import JobSchedule
 from minrl.sweeps.running.central_mirror import mirror_trials_to_mlflow
 from minrl.sweeps.running.ending import finish_sweep
 from minrl.sweeps.running.mlflow_run import finish_mlflow_sweep_run, send_ended_trials
-from minrl.sweeps.running.preparation import Submission, ensure_mlflow_parent_run
+from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.running.queue import JobQueue
+from minrl.sweeps.running.tracking import open_tracking
 from minrl.sweeps.storage.bases import BaseModelError, BaseModelTraining
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.stopping import StopRequest
@@ -45,11 +46,13 @@ def drive_sweep(
     console: Console,
 ) -> int:
     """Runs the trials of this submission and of later ones, and sums up. Returns the exit code."""
-    tracking = ensure_mlflow_parent_run(submission, record.plan)
+    submission, tracking = open_tracking(submission, record.plan, console)
     queue = JobQueue(submission, record, trials, shared, tracking, stop, console)
     with open_display(SWEEP_LOG, partial(save_output, shared, console)) as log:
         if log is not None:
             log.console.print(f"submission {record.number} by {record.user}: {record.changes}", soft_wrap=True)
+        if submission.follows:
+            queue.follow()
         try:
             with storage_sync or nullcontext():
                 errors = _run_with_progress(queue, storage_sync, console, log)
@@ -59,7 +62,7 @@ def drive_sweep(
             send_ended_trials(rows, queue.tracking)
             finish_mlflow_sweep_run(rows, queue.record.plan, queue.tracking, is_interrupted=True)
             raise
-        if queue.record is not record:
+        if queue.record is not record or queue.lacks_sweep_run:
             queue.send_plan_to_mlflow()  # a retired trial may have got its run only after its retirement
         rows = [mark_failed_if_error(row, errors.get(row.path.name)) for row in queue.read_rows()]
         return finish_sweep(queue, rows, console)

@@ -52,6 +52,7 @@ from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.storage.other_cleaning import describe_cleaning_mismatches, has_cleaning_override
 from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.slurm_jobs import JobCommand
 from minrl.sweeps.storage.trial_reuse import find_reusable_trials
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.input_hashes import clear_code_caches
@@ -90,6 +91,9 @@ class Submission:
     reuse: archives whose finished trials are not trained again.
     confirms: set if the sweep is a confirmation (`sweeps.studies.claims.confirming`).
     resumes: set if the user has named the sweep instead of its file. The trials are then those of this record.
+    trusts_resumed: whether this user has submitted that record, so that its code needs no permission.
+    follows: this process submits nothing. It starts from `resumes`, and runs the newest submission.
+    by_slurm: Slurm's jobs run the trials. job_command: set if a user's own job script runs this command.
     selection: the trials that run now. is_worker: it is that of `minrl work`.
     retrain: the trials to train again. rerun_changed: adds the selected ones whose results are outdated.
     accept_edits: the files whose edits change no result, as the user says.
@@ -114,6 +118,10 @@ class Submission:
     reuse: tuple[str, ...] = ()
     confirms: ClaimConfirmation | None = None
     resumes: SubmissionRecord | None = field(default=None, kw_only=True)
+    trusts_resumed: bool = field(default=False, kw_only=True)
+    follows: bool = field(default=False, kw_only=True)
+    by_slurm: bool = field(default=False, kw_only=True)
+    job_command: JobCommand | None = field(default=None, kw_only=True)
     selection: TrialSelection = ALL_TRIALS
     accept_edits: tuple[str, ...] = ()
     keep_code: bool | None = None
@@ -130,11 +138,22 @@ class Submission:
     def bases_dir(self) -> Path:
         return self.runs_dir / ".bases"
 
+    @property
+    def is_job(self) -> bool:
+        """Whether a scheduler has started this process, so that no user is there to repeat the command."""
+        return self.follows or self.job_command is not None
+
+    @property
+    def trains_elsewhere(self) -> bool:
+        """Whether the trials run on a cluster's nodes, so that this machine's GPUs and memory do not count."""
+        return self.address is not None or self.by_slurm
+
     def plan_trials(self, missing: list[str] | None = None) -> list[PlannedTrial]:
         """All trials. Missing models and datasets are added to `missing`; without it, they raise an error."""
         clear_code_caches()
         if self.resumes is not None:
-            return plan_resumed_trials(self.resumes, self.sweep_dir, self.spec.folder.resolve(), self.allow_code)
+            folder = self.spec.folder.resolve()
+            return plan_resumed_trials(self.resumes, self.sweep_dir, folder, self.allow_code, self.trusts_resumed)
         history = read_submissions(self.sweep_dir)
         kept_code = self._find_kept_code(history)
         trials = []
@@ -252,7 +271,7 @@ class Submission:
                 kept.append(KeptTrial(trial, origin, is_finished, read_accepted_edits(other_plan)))
         last = next(iter(read_submissions(self.sweep_dir, limit=1)), None)
         edits = ProjectEdits(self.sweep_dir, self.spec.folder, last, self.accept_edits)
-        trains_here = self.address is None and len(to_run) > len({*reused, *archived})
+        trains_here = not self.trains_elsewhere and len(to_run) > len({*reused, *archived})
         return edits.review(trials, kept, compares_libraries=trains_here or bool(self.accept_edits))
 
     def read_rows(self, trials: Sequence[PlannedTrial]) -> list[TrialRow]:
@@ -286,7 +305,9 @@ class Submission:
 
     def estimate_seconds(self, trials: Sequence[PlannedTrial]) -> float | None:
         """How long these trials will take on this machine, from earlier trials; None if unknown, as on a cluster."""
-        return None if self.address else estimate_local_seconds(trials, self.runs_dir, self.choose_concurrency(trials))
+        if self.trains_elsewhere:
+            return None
+        return estimate_local_seconds(trials, self.runs_dir, self.choose_concurrency(trials))
 
     def choose_concurrency(self, trials: Sequence[PlannedTrial]) -> int | None:
         """The user's limit on concurrent trials, or else that of the memory."""
@@ -295,7 +316,7 @@ class Submission:
 
     def find_memory_limit(self, trials: Sequence[PlannedTrial]) -> MemoryLimit | None:
         """None on a cluster, and if the user has chosen the concurrency."""
-        if self.address or self.concurrency or self.spec.concurrency:
+        if self.trains_elsewhere or self.concurrency or self.spec.concurrency:
             return None
         memory = read_host_memory()
         if any(row.state is TrialState.running for row in self.read_rows(trials)):

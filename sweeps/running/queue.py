@@ -14,6 +14,7 @@ from rich.console import Console
 
 from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import ConfigError, DamagedError
+from minrl.core.slurm import read_current_attempt
 from minrl.core.values import pluralize
 from minrl.sweeps.planning.ledger import CachedLedger, TrialRow, TrialState, read_trial_rows
 from minrl.sweeps.planning.submissions import (
@@ -33,13 +34,19 @@ from minrl.sweeps.running.start_log import DRIVER, StartLog, describe_set_aside
 from minrl.sweeps.running.submitting import lock_submissions
 from minrl.sweeps.storage.presence import WAITING_FILE
 from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.slurm_jobs import mark_job_ending
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.sweeps.storage.trial_reuse import copy_from_origin
 from minrl.trainer.config.external_trainer import list_command_placeholders
 from minrl.trainer.config.trunks import list_trunks_recursively
 from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
 from minrl.trainer.records.place import make_local_place
-from minrl.trainer.records.tracking.store import MlflowTarget
+from minrl.trainer.records.tracking.store import (
+    MlflowTarget,
+    UnreachableStoreError,
+    check_store_reachable,
+    explain_store_errors,
+)
 from minrl.trainer.trial.gpus import MachineGpus, count_reserved_gpus, release_gpus
 
 UNKNOWN_SLOT = ""  # stands for those of a cluster on which no trial has failed
@@ -73,7 +80,7 @@ class JobQueue:
         self.submission, self.stop = submission, stop
         self.running: dict[str, TrialJob] = {}
         self.waiting_for = ""
-        has_machines = record.by_worker or submission.address is not None or submission.storage is not None
+        has_machines = submission.is_worker or submission.address is not None or submission.storage is not None
         self._is_central = bool(has_machines and tracking and parse_sqlite_path(tracking.uri))
         self.tracking = tracking
         self._shared, self._console = shared, console
@@ -95,6 +102,11 @@ class JobQueue:
         """Set if the runner sends the trials to MLflow, because machines must not share an SQLite file."""
         return self.tracking if self._is_central else None
 
+    @property
+    def lacks_sweep_run(self) -> bool:
+        """Whether MLflow did not answer when this runner started."""
+        return self.tracking is not None and self.tracking.parent_run_id is None
+
     # --- submissions --------------------------------------------------------------------------------------------------
 
     def follow(self) -> bool:
@@ -111,7 +123,7 @@ class JobQueue:
             self._shared.refresh()
             file = get_submission_file(sweep_dir, name)
             record = read_submission(file)
-            if record.by_worker and record.entries == self.record.entries and record.host != socket.gethostname():
+            if record.by_worker and record.entries == self.record.entries and not self._has_local_paths(record):
                 return False  # the same trials, perhaps with the paths of another machine
             trials = load_submitted_trials(record, sweep_dir, self._find_folder(record))
         except OSError:  # it has not arrived on this machine yet, or is just being replaced
@@ -133,19 +145,26 @@ class JobQueue:
             if self.follow():
                 return False
             self.stop.close()
+            if self.submission.follows and (attempt := read_current_attempt()) is not None:
+                mark_job_ending(self._shared, attempt)
             return True
 
     def send_plan_to_mlflow(self) -> None:
         """Updates the sweep's run, and hides retired trials there. A failure does not stop the sweep."""
         if self.tracking is not None:
             try:
+                with explain_store_errors(self.tracking.uri):
+                    check_store_reachable(self.tracking.uri)  # MLflow would wait for minutes
                 opened = open_sweep_run(self.tracking.uri, self._shared.path, self.record.plan)
                 self.tracking = replace(self.tracking, parent_run_id=opened.parent_run_id)
             except ConfigError as error:
-                self._console.print(f"warning: {error}", soft_wrap=True)
+                problem = error.problem if isinstance(error, UnreachableStoreError) else error
+                self._console.print(f"warning: {problem}", soft_wrap=True)
 
     def _has_local_paths(self, record: SubmissionRecord) -> bool:
         """If not, the folders of this runner replace those of the submission."""
+        if self.submission.follows:  # a job sees the folders of the login node
+            return Path(record.folder).is_dir() and Path(record.cwd).is_dir()
         return record.host == socket.gethostname() and self.submission.address is None
 
     def _find_folder(self, record: SubmissionRecord) -> Path:
@@ -219,6 +238,10 @@ class JobQueue:
             job = replace(job, place=place, slots=list_slots(place, place.host, self._runner))
         self.running[name] = job
         return job
+
+    def count_spare_gpus(self, name: str) -> int:
+        """How many more GPUs this machine has than the job needs; negative if the job can never start here."""
+        return len(self._gpus.ids) - self._count_slots(name) if self.jobs[name].gpus else 0
 
     def stop_for_restart(self, name: str) -> None:
         """Stops a running job, but not its next start."""

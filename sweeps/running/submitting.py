@@ -1,4 +1,4 @@
-"""Adds a submission to a sweep's history, for `minrl sweep` and `minrl work`, and prints what it changes."""
+"""Checks a submission, prints what it changes, and adds it to the sweep's history. It trains nothing."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import shlex
 import socket
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import IO, Any
 from uuid import uuid4
@@ -18,8 +18,10 @@ from rich.console import Console
 from minrl.core.locks import hold_file_lock
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
+from minrl.core.values import pluralize
 from minrl.sweeps.planning.code import describe_private_files, hash_uncopied_inputs
 from minrl.sweeps.planning.estimate.gpu_sharing import choose_gpu_reservations
+from minrl.sweeps.planning.ledger import FINISHED_STATES
 from minrl.sweeps.planning.plan_changes import (
     PlanComparison,
     TrialChange,
@@ -39,9 +41,20 @@ from minrl.sweeps.planning.submissions import (
     store_code,
     write_submission,
 )
-from minrl.sweeps.planning.trials import PLAN_FILE, PlannedTrial, read_plan, sort_by_priority, write_plan
+from minrl.sweeps.planning.trials import (
+    PLAN_FILE,
+    PlannedTrial,
+    describe_setup,
+    read_plan,
+    sort_by_priority,
+    write_plan,
+)
 from minrl.sweeps.running.preparation import Submission, build_submission_plan
+from minrl.sweeps.running.repair.leftovers import wait_for_orphaned_trials
+from minrl.sweeps.running.sweep_checks import check_machine, check_sweep_data
+from minrl.sweeps.running.trial_folders import prepare_trial_folders
 from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.slurm_jobs import record_job_command
 from minrl.sweeps.storage.trial_reuse import find_reusable_trials, unlink_replaced_mirrors
 from minrl.trainer.custom_code.loading import get_code_search_folder
 from minrl.trainer.records.copy_rules import choose_copy_modes
@@ -53,9 +66,86 @@ SUBMIT_LOCK_FILE = ".submit.lock"  # in the sweep's folder
 AUTHOR_VARIABLE = "MINRL_AUTHOR"  # `minrl submit` sends the result of `describe_author` to the cluster
 
 
+@dataclass(frozen=True)
+class CheckedPlan:
+    """The trials of a submission. previous: the plan that they were compared with. changes: the result, in a line."""
+
+    trials: list[PlannedTrial]
+    previous: Mapping[str, Any] | None
+    description: str
+    changes: str
+
+
 def lock_submissions(sweep_dir: Path) -> AbstractContextManager[IO[str]]:
     """Keeps other submissions, and the end of a runner, waiting until the block has ended."""
     return hold_file_lock(sweep_dir / SUBMIT_LOCK_FILE)
+
+
+def plan_and_check(submission: Submission, console: Console) -> list[PlannedTrial]:
+    """Raises `ConfigError` if the sweep, its data or this machine would keep a trial from running."""
+    missing: list[str] = []
+    trials = submission.plan_trials(missing)
+    check_machine(submission, trials, console, missing)
+    check_sweep_data(submission, trials, console)
+    submission.find_archived(trials)  # rejects an archive that cannot be read
+    return trials
+
+
+def print_plan(
+    submission: Submission, trials: list[PlannedTrial], previous: Mapping[str, Any] | None, console: Console
+) -> CheckedPlan:
+    """previous: the sweep's plan before the trials were planned."""
+    rows = submission.read_rows(trials)
+    num_to_run = sum(map(submission.has_to_run, rows))
+    num_done = sum(row.state in FINISHED_STATES and not submission.has_to_run(row) for row in rows)
+    counts = f"{pluralize(len(trials), 'trial')}, {num_done} done before, {num_to_run} to run"
+    console.print(f"{submission.spec.name}: {counts}")
+    changes = print_plan_changes(submission, trials, console)
+    description = ""
+    with warn_on_error("the description of the sweep"):
+        description = describe_setup(trials)
+    console.print(description, soft_wrap=True)
+    return CheckedPlan(trials, previous, description, changes)
+
+
+def record_submission(
+    submission: Submission, plan: CheckedPlan, shared: SharedFolder, console: Console, has_runners: bool
+) -> tuple[SubmissionRecord, list[PlannedTrial]]:
+    """Creates the folders of trials that need no training, and publishes the submission. Needs `lock_submissions`.
+
+    has_runners: whether other processes run the sweep, or jobs wait to do so.
+    Returns the trials, too: they are planned again if another submission came first.
+    """
+    if (newest := read_plan(submission.sweep_dir)) != plan.previous:
+        console.print("another submission came first, so this one now changes the following")
+        plan = print_plan(submission, submission.plan_trials(), newest, console)
+    trials = plan.trials
+    if not has_runners and not submission.by_slurm:  # jobs wait for these themselves
+        wait_for_orphaned_trials(lambda: submission.read_rows(trials), console)
+    record = build_submission_record(submission, trials, plan.description, plan.changes, console)
+    if has_runners:
+        record = _keep_queued_trials(record, submission)
+    if not has_runners or submission.storage is None:
+        prepare_trial_folders(submission, trials, console)
+    publish_submission(shared, record, trials)
+    if submission.job_command is not None:
+        record_job_command(shared, submission.job_command)
+    return record, trials
+
+
+def _keep_queued_trials(record: SubmissionRecord, submission: Submission) -> SubmissionRecord:
+    """In a running sweep, a selection adds to the queue, and takes nothing out of it."""
+    queued = {
+        name.rpartition("-")[0]
+        for last in read_submissions(submission.sweep_dir, limit=1)
+        for name, trial in last.trials.items()
+        if trial.is_selected
+    }
+    trials = {
+        name: replace(trial, is_selected=trial.is_selected or name.rpartition("-")[0] in queued)
+        for name, trial in record.trials.items()
+    }
+    return replace(record, trials=trials)
 
 
 def print_plan_changes(submission: Submission, trials: Sequence[PlannedTrial], console: Console) -> str:
@@ -126,7 +216,7 @@ def build_submission_record(
     numbers = [int(file.name.partition("-")[0]) for file in list_submission_files(sweep_dir)]
     plan = build_submission_plan(submission, trials, description)
     plan |= {"id": _find_sweep_id(sweep_dir), SUBMISSION_KEY: f"{max(numbers, default=0) + 1:04d}-{uuid4().hex[:8]}"}
-    gpus = choose_gpu_reservations(trials, submission.address is not None, console)
+    gpus = choose_gpu_reservations(trials, submission.trains_elsewhere, console)
     inputs_by_cell: dict[str, Mapping[str, str]] = {}
     submitted = {}
     for trial in sort_by_priority(spec, trials):
@@ -159,7 +249,7 @@ def build_submission_record(
         folder=str(spec.folder.resolve()),
         cwd=os.getcwd(),
         beside=None if beside is None else os.path.relpath(beside, spec.folder.resolve()),
-        by_worker=False,
+        by_worker=submission.is_worker,
         concurrency=submission.concurrency or spec.concurrency,
         changes=changes,
         plan=plan,

@@ -34,7 +34,6 @@ def check_machine(
     trials: Sequence[PlannedTrial],
     console: Console | None = None,
     missing: Sequence[str] = (),
-    is_worker: bool = False,
 ) -> None:
     """Raises `ConfigError` with all problems of this machine, and all that is `missing`. Otherwise prints warnings.
 
@@ -46,7 +45,7 @@ def check_machine(
                 f"{submission.spec.source}: {trial.identity.variant} needs the training of another variant, which "
                 "machines cannot share through --storage: use a runs folder that all of them can read"
             )
-    trains_here = is_worker or not list_live_workers(SharedFolder(submission.sweep_dir))
+    trains_here = submission.is_worker or not list_live_workers(SharedFolder(submission.sweep_dir))
     findings = list(find_machine_problems(submission, trials)) if trains_here else []
     findings += [MachineFinding("missing", f"{submission.spec.source}: {text}") for text in missing]
     warnings = raise_if_fatal(findings)
@@ -60,7 +59,7 @@ def find_machine_problems(submission: Submission, trials: Sequence[PlannedTrial]
     remaining = submission.list_trials_to_run(trials)
     if not remaining:
         return
-    on_cluster = submission.address is not None
+    on_cluster = submission.trains_elsewhere
     if not on_cluster:
         yield from find_setup_problems([trial.config for trial in remaining])
         yield from _find_too_few_cores(submission, remaining)
@@ -76,7 +75,7 @@ def find_machine_problems(submission: Submission, trials: Sequence[PlannedTrial]
 def count_concurrent_trials(submission: Submission, trials: Sequence[PlannedTrial]) -> int:
     """How many of these trials will run at the same time. If that is unknown, the user's limit, or else one."""
     concurrency = submission.choose_concurrency(trials)
-    if not submission.address:
+    if not submission.trains_elsewhere:
         with warn_on_error("the estimate of concurrent trials"):
             concurrency = compute_local_concurrency(trials[0].config, concurrency)
     return min(len(trials), concurrency or 1)
@@ -87,7 +86,7 @@ def plan_workload(submission: Submission, trials: Sequence[PlannedTrial]) -> Wor
     concurrency = count_concurrent_trials(submission, trials)
     if submission.storage is not None:  # other machines may train the rest
         trials = trials[:concurrency]
-    is_whole_sweep = not (submission.address or submission.storage or submission.spec.budget_s)
+    is_whole_sweep = not (submission.trains_elsewhere or submission.storage or submission.spec.budget_s)
     return Workload(
         configs=[trial.config for trial in trials],
         runs_dir=submission.runs_dir,

@@ -36,7 +36,7 @@ def prepare_trial_folders(submission: Submission, trials: Sequence[PlannedTrial]
     pairs = zip(trials, submission.read_rows(trials), strict=True)
     due = [(trial, row) for trial, row in pairs if submission.has_to_run(row) and row.state is not TrialState.running]
     to_run, rows = [trial for trial, _ in due], [row for _, row in due]
-    if submission.address is None:
+    if not submission.trains_elsewhere:
         with warn_on_error("the search for warnings"):
             print_setting_warnings(to_run, console)
     with warn_on_error("the list of resumed trials"):

@@ -2,33 +2,41 @@
 
 from __future__ import annotations
 
+import math
 import os
 import shutil
 import socket
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 from rich.console import Console
 
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.locks import hold_file_lock
+from minrl.core.repeater import PeriodicThread
+from minrl.core.slurm import SlurmError
+from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated, pluralize
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
+from minrl.sweeps.progress.resume_hint import describe_how_to_resume
 from minrl.sweeps.progress.views import ReadRows
 from minrl.sweeps.storage.presence import WAITING_FILE, list_live_workers
 from minrl.sweeps.storage.shared_folder import WORKERS_DIR, SharedFolder
+from minrl.sweeps.storage.slurm_jobs import describe_slurm_jobs, list_sweep_jobs, read_stop_time
 from minrl.sweeps.storage.stopping import STOP_FILE, is_runner_ending
 from minrl.trainer.records.directory import SUPERSEDED_DIR as SUPERSEDED_DIR
 from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.owner import describe_owner, is_process_alive
+from minrl.trainer.records.owner import HEARTBEAT_S, HEARTBEAT_TIMEOUT_S, describe_owner, is_process_alive
 from minrl.trainer.records.tracking.parent import mark_trial_superseded
 
 SWEEP_LOCK_FILE = ".lock"  # in the sweep's folder; contains the process that holds it
 DRIVER_MARK = "driver"  # in that file, unless the process repairs or evaluates trials
 MAX_LISTED_TRIALS = 4  # trials named in one line
 MAX_CLOCK_OFFSET_S = 3600.0  # between this machine and a file server
+SLURM_POLL_S = 15.0
 ORPHANS_WAIT_S = 30.0  # Ray ends the trials of a killed driver within a few seconds
 
 
@@ -49,9 +57,15 @@ def lock_sweep(sweep_dir: Path, is_driver: bool = False) -> Iterator[None]:
         file.write(f"{os.getpid()} {socket.gethostname()} {DRIVER_MARK if is_driver else ''}")
         file.flush()
         try:
-            yield
+            with PeriodicThread(partial(_send_heartbeat, sweep_dir), HEARTBEAT_S, "heartbeat of the sweep's lock"):
+                yield
         finally:
             file.truncate(0)
+
+
+def _send_heartbeat(sweep_dir: Path) -> None:
+    with suppress(OSError):  # the next one may succeed
+        os.utime(sweep_dir / SWEEP_LOCK_FILE)
 
 
 @contextmanager
@@ -71,19 +85,39 @@ def lock_sweep_shared(sweep_dir: Path) -> Iterator[None]:
 def is_sweep_running(shared: SharedFolder) -> bool:
     """Whether a process is running the sweep. This does not try to take the lock, which could block another submission.
 
-    Drivers on other hosts cannot be checked. They count as running until they clear the lock's file.
+    A process on another host counts as long as it sends heartbeats.
     """
     return bool(list_live_workers(shared) or read_lock_holder(shared.path))
+
+
+def watch_sweep_activity(shared: SharedFolder) -> Callable[[], bool]:
+    """A function that says whether the sweep runs, or has Slurm jobs that wait. It asks Slurm only now and then."""
+    has_jobs, asked_at = False, -math.inf
+
+    def is_active() -> bool:
+        nonlocal has_jobs, asked_at
+        if is_sweep_running(shared):
+            return True
+        if time.monotonic() - asked_at > SLURM_POLL_S:
+            asked_at = time.monotonic()
+            with suppress(SlurmError):  # the last answer stays
+                has_jobs = bool(list_sweep_jobs(shared, with_ending=True))
+        return has_jobs
+
+    return is_active
 
 
 def read_lock_holder(sweep_dir: Path) -> list[str]:
     """The id and host of the process in `lock_sweep`, and perhaps `DRIVER_MARK`; empty if there is none."""
     try:
         pid, host, *marks = (sweep_dir / SWEEP_LOCK_FILE).read_text().split()
-        locked_at = (sweep_dir / SWEEP_LOCK_FILE).stat().st_mtime
+        touched_at = (sweep_dir / SWEEP_LOCK_FILE).stat().st_mtime
     except (FileNotFoundError, ValueError):
         return []
-    is_alive = host != socket.gethostname() or is_process_alive(int(pid), locked_at + MAX_CLOCK_OFFSET_S)
+    if host == socket.gethostname():
+        is_alive = is_process_alive(int(pid), touched_at + MAX_CLOCK_OFFSET_S)
+    else:
+        is_alive = time.time() - touched_at < HEARTBEAT_TIMEOUT_S
     return [pid, host, *marks] if is_alive else []
 
 
@@ -91,6 +125,19 @@ def list_runner_folders(shared: SharedFolder) -> list[Path]:
     """The folder with the stop file of each process that runs the sweep."""
     workers = [shared.path / WORKERS_DIR / worker for worker in list_live_workers(shared)]
     return [shared.path, *workers] if DRIVER_MARK in read_lock_holder(shared.path)[2:] else workers
+
+
+def describe_sweep_activity(shared: SharedFolder, storage: str | None = None) -> list[str]:
+    """Lines on the sweep's runners and Slurm jobs, or else on how to resume it."""
+    try:
+        jobs = list_sweep_jobs(shared, with_ending=True)
+    except SlurmError as error:
+        lines = describe_runners(shared) or describe_how_to_resume(shared.path, storage)
+        return [escape_unprintable(f"the sweep's Slurm jobs are unknown: {error}"), *lines] if lines else []
+    lines = [*describe_runners(shared), *describe_slurm_jobs(jobs)]
+    if jobs and read_stop_time(shared) is not None:
+        lines.append("the sweep is stopped, so its jobs take no further step until you submit it again")
+    return lines or describe_how_to_resume(shared.path, storage)
 
 
 def describe_runners(shared: SharedFolder) -> list[str]:
@@ -115,17 +162,21 @@ def read_waiting_lines(shared: SharedFolder) -> list[str]:
 
 
 def wait_for_orphaned_trials(read_rows: ReadRows, console: Console) -> list[TrialRow]:
-    """The state of all trials, after waiting until processes of a killed driver have ended."""
-    deadline = time.monotonic() + ORPHANS_WAIT_S
+    """The state of all trials, after waiting until processes of a killed driver have ended.
+
+    Those on other hosts count as running until their last heartbeat is too old.
+    """
+    started_at = time.monotonic()
     has_printed = False
     while True:
         rows = read_rows()
         running = [row for row in rows if row.state is TrialState.running]
         if not running:
             return rows
-        if time.monotonic() > deadline:
-            status = TrialRecord(running[0].path).status()
-            assert status is not None
+        status = TrialRecord(running[0].path).status()
+        assert status is not None
+        silence_s = 0.0 if status.host == socket.gethostname() else HEARTBEAT_TIMEOUT_S
+        if time.monotonic() - started_at > silence_s + ORPHANS_WAIT_S:
             raise ConfigError(f"{running[0].path} is still being run {describe_owner(status, running[0].path)}")
         if not has_printed:
             console.print(f"waiting for {len(running)} trials of an earlier run to end")

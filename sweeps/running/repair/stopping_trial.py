@@ -8,11 +8,20 @@ from contextlib import suppress
 from dataclasses import replace
 
 from minrl.core.errors import ConfigError, DamagedError, did_you_mean
-from minrl.core.values import join_truncated
+from minrl.core.slurm import SlurmError
+from minrl.core.terminal import escape_unprintable
+from minrl.core.values import join_truncated, pluralize
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_ledger
 from minrl.sweeps.running.repair.leftovers import list_runner_folders
 from minrl.sweeps.storage.presence import stop_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.slurm_jobs import (
+    cancel_waiting_jobs,
+    has_used_slurm,
+    list_sweep_jobs,
+    mark_job_ending,
+    record_stop,
+)
 from minrl.sweeps.storage.stopping import STOP_FILE as RUNNER_STOP_FILE
 from minrl.sweeps.storage.stopping import add_stop_line
 from minrl.trainer.records.checksums import CHECKSUMS_FILE
@@ -23,25 +32,54 @@ from minrl.trainer.records.stop_request import STOP_FILE, read_stop_request, req
 
 
 def stop_sweeps(sweeps: Sequence[SharedFolder]) -> list[str]:
-    """Asks all that run the sweeps to stop. Returns a message for each. Raises `ConfigError` if none is running."""
-    messages = []
-    has_stopped = False
-    for shared in sweeps:
-        name = shared.path.name
-        if num_workers := stop_workers(shared):
-            subject = "1 worker ends after its" if num_workers == 1 else f"{num_workers} workers end after their"
-            prefix = f"{name}: " if len(sweeps) > 1 else ""
-            messages.append(f"{prefix}{subject} current step: run `minrl work` again to resume")
-        elif list_runner_folders(shared):
-            add_stop_line(shared.path / RUNNER_STOP_FILE)
-            messages.append(f"{name} stops after the current steps: run `minrl sweep` again to resume")
-        else:
-            messages.append(f"{name} has no workers, and is not running")
-            continue
-        has_stopped = True
-    if not has_stopped:
-        raise ConfigError(f"{'; '.join(messages)}. Add --trial NAME to stop one trial, or --address for a cluster")
-    return messages
+    """Stops the sweeps until they are submitted again. Returns a message for each.
+
+    Raises `ConfigError` if none is running, or may still have jobs in Slurm's queue.
+    """
+    messages = {shared.path.name: _stop_sweep(shared) for shared in sweeps}
+    lines = []
+    for name, text in messages.items():
+        prefix = f"{name}: " if len(sweeps) > 1 else ""
+        lines.append(f"{name} has no workers, and is not running" if text is None else prefix + text)
+    if not any(messages.values()):
+        raise ConfigError(f"{'; '.join(lines)}. Add --trial NAME to stop one trial, or --address for a cluster")
+    return lines
+
+
+def _stop_sweep(shared: SharedFolder) -> str | None:
+    name = shared.path.name
+    # minrl may not know all jobs of a user's own script.
+    may_have_jobs = has_used_slurm(shared) and any(row.state not in FINISHED_STATES for row in read_ledger(shared.path))
+    if not may_have_jobs and not list_runner_folders(shared):
+        return None
+    record_stop(shared)  # first, so that a runner which is just starting sees either this or its stop file
+    parts = [_cancel_slurm_jobs(shared)]
+    command = "minrl sweep"
+    if num_workers := stop_workers(shared):
+        subject = "1 worker ends after its" if num_workers == 1 else f"{num_workers} workers end after their"
+        parts.append(f"{subject} current step")
+        command = "minrl work"
+    elif list_runner_folders(shared):
+        add_stop_line(shared.path / RUNNER_STOP_FILE)
+        parts.append(f"{name} stops after the current steps")
+    advice = "submit it again" if may_have_jobs else f"run `{command}` again"
+    outcome = ", and ".join(filter(None, parts)) or f"no job will train {name}"
+    return f"{outcome}: {advice} to resume"
+
+
+def _cancel_slurm_jobs(shared: SharedFolder) -> str:
+    """Returns what has happened to the waiting jobs. Those that stay end at their start."""
+    try:
+        jobs = list_sweep_jobs(shared)
+        for job in jobs:
+            if not job.is_waiting:
+                mark_job_ending(shared, job.attempt)
+        num_cancelled = cancel_waiting_jobs(jobs, shared.path)
+    except SlurmError as error:
+        return escape_unprintable(f"waiting jobs stay in the queue, but will train nothing ({error})")
+    num_left = sum(job.is_waiting for job in jobs) - num_cancelled
+    counts = {"cancelled": num_cancelled, "left to end at once": num_left}
+    return ", ".join(f"{pluralize(count, 'waiting job')} {fate}" for fate, count in counts.items() if count)
 
 
 def stop_trials(

@@ -10,7 +10,7 @@ import os
 import socket
 import time
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -36,8 +36,9 @@ from minrl.sweeps.progress.notifications import send_notification
 from minrl.sweeps.progress.views import NonfatalView, SweepProgress, open_nonfatal_view
 from minrl.sweeps.running.central_mirror import lock_sqlite_store, mirror_trials_to_mlflow
 from minrl.sweeps.running.ending import finish_sweep
+from minrl.sweeps.running.following import end_needless_job, wait_for_sweep_lock
 from minrl.sweeps.running.mlflow_run import send_ended_trials
-from minrl.sweeps.running.preparation import Submission, ensure_mlflow_parent_run
+from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.running.queue import JobQueue
 from minrl.sweeps.running.repair.leftovers import lock_sweep_shared
 from minrl.sweeps.running.submitting import (
@@ -47,17 +48,18 @@ from minrl.sweeps.running.submitting import (
     publish_submission,
 )
 from minrl.sweeps.running.sweep_checks import check_machine, check_sweep_data
+from minrl.sweeps.running.tracking import check_mlflow_store, open_tracking
 from minrl.sweeps.running.trial_folders import handle_outdated_trials
 from minrl.sweeps.running.workers.leases import LeaseManager, TrialAvailability, TrialLease
 from minrl.sweeps.running.workers.process import TrialProcess, TrialProcessResult
 from minrl.sweeps.storage.bases import BaseModelError, BaseModelTraining
 from minrl.sweeps.storage.presence import WorkerPresence, list_live_workers
 from minrl.sweeps.storage.shared_folder import ObjectStorageFolder, SharedFolder
-from minrl.sweeps.storage.stopping import StopRequest
+from minrl.sweeps.storage.slurm_jobs import find_submitting_attempt, read_stop_time, record_job_command
+from minrl.sweeps.storage.stopping import StopRequest, add_stop_line
 from minrl.sweeps.storage.trial import STOP_OBJECT, has_base_model, upload_base_model
 from minrl.sweeps.storage.trial_reuse import copy_reusable_trials
 from minrl.trainer.records.directory import CRASH_COUNT_KEY, LifecycleState, TrialRecord, TrialStatus
-from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY
 
 POLL_S = 0.5
@@ -69,35 +71,41 @@ EVICTED_MESSAGE = "other workers have taken this worker's trial, because it was 
 
 
 def run_worker(submission: Submission, console: Console) -> int:
-    """Trains free trials until none is left. Returns the exit code, as `sweeps.ray_tune.submission.submit_sweep`."""
+    """Trains free trials until none is left. Returns the exit code, as `sweeps.ray_tune.submission.submit_sweep`.
+
+    It first submits the sweep, unless it only `follows` it.
+    """
     submission = replace(submission, is_worker=True)
-    spec, sweep_dir = submission.spec, submission.sweep_dir
+    spec = submission.spec
     missing: list[str] = []
     trials = submission.plan_trials(missing)
     shared = _open_shared_folder(submission)
     if submission.storage is not None:
         missing.clear()
         trials = submission.plan_trials(missing)  # includes seeds that were added elsewhere
-    rows = submission.read_rows(trials)
-    has_ended = all(row.state in FINISHED_STATES for row in rows) and _has_same_trials(trials, sweep_dir)
-    if has_ended and not (review := submission.review_edits(trials)).newly_accepted:
-        for line in (*submission.describe_resumed_retraining(trials), *describe_edits(review, trials, rows)):
-            console.print(line, soft_wrap=True)
-        console.print(f"{spec.name}: all {len(trials)} trials have ended, so nothing is left to train")
+    if end_needless_job(submission, shared, console) if submission.follows else _has_ended(submission, trials, console):
         return 0
-    check_machine(replace(submission, concurrency=1), trials, console, missing, is_worker=True)  # one trial at a time
-    check_sweep_data(submission, trials, console)
-    with (
-        lock_sweep_shared(sweep_dir),
-        shared.keep_refreshed(),
-        open_display(SWEEP_LOG, partial(save_output, shared, console)) as log,
-    ):
-        record, tracking = _register_shared_sweep(submission, shared, trials, console)
+    check_machine(replace(submission, concurrency=1), trials, console, missing)  # one trial at a time
+    if not submission.follows:
+        check_sweep_data(submission, trials, console)
+    with ExitStack() as stack:
+        if submission.follows:
+            wait_for_sweep_lock(partial(lock_sweep_shared, shared.path), shared, stack, console)
+        else:
+            stack.enter_context(lock_sweep_shared(shared.path))
+        stack.enter_context(shared.keep_refreshed())
+        log = stack.enter_context(open_display(SWEEP_LOG, partial(save_output, shared, console)))
+        check_mlflow_store(submission, console)
+        record = submission.resumes if submission.follows else _submit_for_workers(submission, shared, trials, console)
+        assert record is not None
+        submission, tracking = open_tracking(submission, record.plan, console)
         stop = None
         try:
             with WorkerPresence(shared) as presence:
                 stop = StopRequest(presence.folder, spec.budget_s, spec.grace_s, command_exit_code=0)
                 with stop.fresh_stop_file():
+                    if read_stop_time(shared) is not None:  # it came before this worker had a stop file
+                        add_stop_line(stop.file)
                     queue = JobQueue(submission, record, trials, shared, tracking, stop, console, presence.name)
                     worker = SweepWorker(queue, shared, presence, console)
                     stop.install()
@@ -115,10 +123,18 @@ def run_worker(submission: Submission, console: Console) -> int:
             return stop.exit_code
 
 
-def _has_same_trials(trials: Sequence[PlannedTrial], sweep_dir: Path) -> bool:
-    """Whether the sweep's plan has exactly these trials, and each has its folder."""
-    is_planned = build_plan_entries(trials) == (read_plan(sweep_dir) or {}).get("trials")
-    return is_planned and not any(trial.origin for trial in trials)
+def _has_ended(submission: Submission, trials: Sequence[PlannedTrial], console: Console) -> bool:
+    """Whether the sweep has exactly these trials, and all are finished. Prints that, and what was edited since."""
+    rows = submission.read_rows(trials)
+    is_planned = build_plan_entries(trials) == (read_plan(submission.sweep_dir) or {}).get("trials")
+    if not is_planned or any(trial.origin for trial in trials) or any(row.state not in FINISHED_STATES for row in rows):
+        return False
+    if (review := submission.review_edits(trials)).newly_accepted:
+        return False
+    for line in (*submission.describe_resumed_retraining(trials), *describe_edits(review, trials, rows)):
+        console.print(line, soft_wrap=True)
+    console.print(f"{submission.spec.name}: all {len(trials)} trials have ended, so nothing is left to train")
+    return True
 
 
 def _finish_sweep_if_last(failed: bool, queue: JobQueue, shared: SharedFolder, console: Console) -> int:
@@ -146,26 +162,28 @@ def _open_shared_folder(submission: Submission) -> SharedFolder:
     return shared
 
 
-def _register_shared_sweep(
+def _submit_for_workers(
     submission: Submission, shared: SharedFolder, trials: Sequence[PlannedTrial], console: Console
-) -> tuple[SubmissionRecord, MlflowTarget | None]:
-    """Submits the sweep, unless other workers run the same plan, and creates the sweep's run in MLflow."""
+) -> SubmissionRecord:
+    """Records a submission, unless other workers run the same plan, or another job of this `sbatch` was faster."""
     description = ""
     with warn_on_error("the description of the sweep"):
         description = describe_setup(trials)
     console.print(f"{submission.spec.name}: {pluralize(len(trials), 'trial')}")
     changes = print_plan_changes(submission, trials, console)
+    command = submission.job_command
     with lock_submissions(shared.path):
-        record = replace(build_submission_record(submission, trials, description, changes, console), by_worker=True)
+        record = build_submission_record(submission, trials, description, changes, console)
         stored_plan = read_plan(shared.path) or {}
-        if _serialize_without_time(stored_plan) == _serialize_without_time(record.plan) and list_live_workers(shared):
+        is_same = _serialize_without_time(stored_plan) == _serialize_without_time(record.plan)
+        has_others = list_live_workers(shared) or (command and find_submitting_attempt(shared, command))
+        if is_same and has_others and read_stop_time(shared) is None:
             record = replace(record, plan=stored_plan)
         else:
             publish_submission(shared, record, trials)
-    with lock_sqlite_store(submission.uri):
-        if submission.uri is not None:
-            prepare_mlflow_store(submission.uri)
-        return record, ensure_mlflow_parent_run(submission, record.plan)
+        if command is not None:
+            record_job_command(shared, command)
+    return record
 
 
 def _serialize_without_time(plan: Mapping[str, Any]) -> str:
@@ -179,6 +197,7 @@ class SweepWorker:
         self.failed = False  # whether a trial has failed here for good, or this worker is set aside
         self._queue, self._submission = queue, queue.submission
         self._presence = presence
+        self._warnings: set[str] = set()
         self._shared = shared
         self._stop, self._console = queue.stop, console
         self._leases = LeaseManager(shared, presence.name, queue.read_rows())
@@ -209,11 +228,10 @@ class SweepWorker:
         return self._stop.is_requested()
 
     def _on_submission(self) -> None:
-        if not self._queue.record.by_worker:  # a new worker does both itself
-            self._leases.allow_retries(self._queue.read_rows())
-            self._queue.reset_failures()
-            with lock_sqlite_store(self._submission.uri):
-                self._queue.send_plan_to_mlflow()
+        self._leases.allow_retries(self._queue.read_rows())
+        self._queue.reset_failures()
+        with lock_sqlite_store(self._submission.uri):
+            self._queue.send_plan_to_mlflow()
 
     def _train_next(self, process: TrialProcess, view: NonfatalView) -> TrialAvailability:
         """Trains the first free trial. Otherwise returns `unclear` if one may become free soon, or else `over`."""
@@ -229,6 +247,8 @@ class SweepWorker:
         set_aside = queue.starts.history.find_set_aside()
         for row in rows:
             name = row.path.name
+            if row.state not in FINISHED_STATES and not self._check_gpu_count(name):
+                continue
             availability = self._check_availability(row, newest.get(name))
             slots = queue.list_job_slots(name) if set_aside and availability is not TrialAvailability.over else []
             if slots and all(slot in set_aside for slot in slots):
@@ -250,6 +270,20 @@ class SweepWorker:
             self._console.print(SET_ASIDE_MESSAGE)
             self.failed = True
         return outcome
+
+    def _check_gpu_count(self, name: str) -> bool:
+        """Whether this worker has enough GPUs for a trial. Warns once if it has too few, or if its job wastes some."""
+        spare = self._queue.count_spare_gpus(name)
+        if spare < 0:
+            warning = "trials that need more GPUs than this worker has are left to other workers"
+        elif self._submission.is_job and (unused := min(map(self._queue.count_spare_gpus, self._queue.jobs))) > 0:
+            warning = f"a worker trains one trial at a time, so it does not need {unused} of this job's GPUs"
+        else:
+            return True
+        if warning not in self._warnings:
+            self._warnings.add(warning)
+            self._console.print(f"warning: {warning}", soft_wrap=True)
+        return spare >= 0
 
     def _check_availability(self, row: TrialRow, lease: TrialLease | None) -> TrialAvailability:
         """That of the leases, changed by the rule for trials that fail before their first step."""

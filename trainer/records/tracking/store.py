@@ -228,6 +228,14 @@ class DamagedStoreError(ConfigError):
     """For a SQLite file that is not a database, or whose tables are damaged or incomplete."""
 
 
+class UnreachableStoreError(ConfigError):
+    """For a store that does not answer. problem: the message without its advice."""
+
+    def __init__(self, problem: str, advice: str = "") -> None:
+        super().__init__(f"{problem}: {advice}" if advice else problem)
+        self.problem = problem
+
+
 @contextmanager
 def explain_store_errors(uri: str) -> Iterator[None]:
     """Turns what the store raises within the block into a one-line `ConfigError` that says what to do."""
@@ -254,7 +262,8 @@ def explain_store_errors(uri: str) -> Iterator[None]:
                 "no_proxy"
             )
         advice = advice or "start it, choose another with --tracking-uri, or run trials without one, with --offline"
-        raise ConfigError(f"the MLflow store {redact_credentials(uri)} does not answer ({reason}): {advice}") from None
+        problem = f"the MLflow store {redact_credentials(uri)} does not answer ({reason})"
+        raise UnreachableStoreError(problem, advice) from None
 
 
 def _find_proxy(uri: str) -> str | None:

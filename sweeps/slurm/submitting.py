@@ -1,0 +1,236 @@
+"""Submits a sweep on a login node: checks it, records the submission, and queues the jobs that are missing."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import tempfile
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from rich.console import Console
+
+from minrl.core.errors import ConfigError
+from minrl.core.files import read_json, write_atomically, write_json
+from minrl.core.slurm import QueuedJob, SlurmError, run_slurm_command
+from minrl.core.terminal import escape_unprintable
+from minrl.core.values import pluralize
+from minrl.sweeps.file.changes import ALL_TRIALS
+from minrl.sweeps.planning.trials import PlannedTrial, read_plan
+from minrl.sweeps.progress.conclusion import print_next_commands
+from minrl.sweeps.running.preparation import Submission
+from minrl.sweeps.running.repair.leftovers import SweepRunningError, is_sweep_running, read_lock_holder
+from minrl.sweeps.running.submitting import (
+    lock_submissions,
+    plan_and_check,
+    print_plan,
+    record_submission,
+)
+from minrl.sweeps.running.tracking import check_mlflow_store, open_tracking
+from minrl.sweeps.slurm.script import (
+    JobScript,
+    JobSize,
+    SbatchOptions,
+    build_job_script,
+    compute_job_size,
+    estimate_node_bytes,
+)
+from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.slurm_jobs import (
+    SLURM_DIR,
+    cancel_waiting_jobs,
+    has_used_slurm,
+    is_queued_by_minrl,
+    list_sweep_jobs,
+    mark_job_ending,
+)
+from minrl.sweeps.storage.sync import LOGS_DIR
+
+DEFAULT_MAX_JOBS = 8  # unless the sweep sets its concurrency
+
+
+@dataclass(frozen=True)
+class JobChanges:
+    """What a submission does with the queue. outdated: jobs that it replaces."""
+
+    kept: Sequence[QueuedJob]
+    outdated: Sequence[QueuedJob]
+    num_new: int
+
+
+def submit_to_slurm(submission: Submission, sbatch_options: Sequence[str], console: Console) -> None:
+    """Submits a sweep that is `by_slurm`. Raises `ConfigError` first if it, its store or the options are wrong."""
+    shared, previous = SharedFolder(submission.sweep_dir), read_plan(submission.sweep_dir)
+    trials = plan_and_check(submission, console)
+    script = _choose_job_script(submission, trials, _choose_options(submission, sbatch_options, console), console)
+    _reject_other_driver(shared)
+    check_mlflow_store(submission, console)
+    plan = print_plan(submission, trials, previous, console)
+    with lock_submissions(shared.path):
+        jobs = list_sweep_jobs(shared)
+        is_running = is_sweep_running(shared)
+        record, trials = record_submission(submission, plan, shared, console, has_runners=is_running or bool(jobs))
+        write_json(submission.sweep_dir / _get_options_file(), {"options": script.options})
+        selected = [trial for trial in trials if record.trials[trial.directory].is_selected]
+        changes = plan_job_changes(submission, selected, script, jobs)
+        if changes.num_new and not is_running:  # a runner sends each new plan itself
+            open_tracking(submission, record.plan, console)
+        job_id = _apply_job_changes(changes, script, shared)
+    console.print(_describe_job_changes(changes, script, job_id), soft_wrap=True)
+    name = submission.spec.name
+    steps = [(f"status {name}", "its trials and jobs"), (f"logs {name}", "its output"), (f"stop {name}", "to pause it")]
+    print_next_commands(steps, submission.runs_dir, None, console)
+
+
+def print_slurm_plan(submission: Submission, sbatch_options: Sequence[str], console: Console) -> None:
+    """Prints what `submit_to_slurm` would do, with the job script."""
+    trials = plan_and_check(submission, console)
+    options = _choose_options(submission, sbatch_options, console)
+    script = _choose_job_script(submission, trials, options, console, is_dry_run=True)
+    print_plan(submission, trials, read_plan(submission.sweep_dir), console)
+    jobs: list[QueuedJob] = []
+    with suppress(SlurmError):  # reported above
+        jobs = list_sweep_jobs(SharedFolder(submission.sweep_dir))
+    changes = plan_job_changes(submission, _list_selected(submission, trials), script, jobs)
+    console.print(_describe_job_changes(changes, script, job_id=None), soft_wrap=True)
+    command = [shlex.join(script.build_command(changes.num_new))] if changes.num_new else []
+    for line in ("", *command, "", *script.text.splitlines()):
+        console.out(escape_unprintable(line), highlight=False)
+
+
+def _list_selected(submission: Submission, trials: Sequence[PlannedTrial]) -> list[PlannedTrial]:
+    return [trial for trial in trials if submission.selection.includes(trial.identity.variant, trial.identity.seed)]
+
+
+def _reject_other_driver(shared: SharedFolder) -> None:
+    if (holder := read_lock_holder(shared.path)) and not has_used_slurm(shared):
+        raise SweepRunningError(
+            f"{shared.path} is being run by process {holder[0]} on {holder[1]}, which jobs cannot join: stop it first"
+        )
+
+
+# --- the script -------------------------------------------------------------------------------------------------------
+
+
+def _get_options_file() -> str:
+    return f"{SLURM_DIR}/options-{os.getuid()}.json"
+
+
+def _choose_options(submission: Submission, given: Sequence[str], console: Console) -> SbatchOptions:
+    """Without any, those of this user's last submission apply again."""
+    options = SbatchOptions(given)
+    file = submission.sweep_dir / _get_options_file()
+    with suppress(FileNotFoundError, ValueError):
+        if not given and file.stat().st_uid == os.getuid() and (options := SbatchOptions(read_json(file)["options"])):
+            console.print(escape_unprintable(f"sbatch's options, as before: {shlex.join(options)}"), soft_wrap=True)
+    options.check()
+    return options
+
+
+def _choose_job_script(
+    submission: Submission,
+    trials: Sequence[PlannedTrial],
+    options: SbatchOptions,
+    console: Console,
+    is_dry_run: bool = False,
+) -> JobScript:
+    """The script with the fewest nodes that Slurm accepts. A dry run only warns if it accepts none."""
+    rejected = []
+    for nodes in _list_node_counts(trials, options):
+        script = build_job_script(
+            submission, compute_job_size(trials, nodes), estimate_node_bytes(trials, nodes), options
+        )
+        try:
+            _test_script(script)
+        except SlurmError as error:
+            rejected.append((script, error))
+        else:
+            return script
+    script, first_error = rejected[0]
+    message = f"Slurm accepts no job with {_describe_size(script.size)} ({first_error})"
+    if not is_dry_run:
+        raise ConfigError(f"{message}: --dry-run shows the script, and your options after -- override its lines")
+    console.print(escape_unprintable(f"warning: {message}"), soft_wrap=True)
+    return script
+
+
+def _list_node_counts(trials: Sequence[PlannedTrial], options: SbatchOptions) -> list[int]:
+    if (given := options.find_value("--nodes", "-N")) is not None:
+        if not given.isdigit() or int(given) < 1:
+            raise ConfigError(f"--nodes={given}: write one number of nodes, such as --nodes=2")
+        return [int(given)]
+    ranks = max(trial.config.engine.ranks for trial in trials)
+    return [nodes for nodes in range(1, ranks + 1) if ranks % nodes == 0]
+
+
+def _test_script(script: JobScript) -> None:
+    with tempfile.NamedTemporaryFile("w", suffix=".sh", errors="surrogateescape") as file:
+        file.write(script.text)
+        file.flush()
+        run_slurm_command(["sbatch", "--test-only", *script.options, file.name])
+
+
+# --- the jobs ---------------------------------------------------------------------------------------------------------
+
+
+def plan_job_changes(
+    submission: Submission, selected: Sequence[PlannedTrial], script: JobScript, jobs: Sequence[QueuedJob]
+) -> JobChanges:
+    """Waiting jobs with another script are replaced. Running ones stay, unless they are too small for the trials."""
+    everything = replace(submission, selection=ALL_TRIALS)
+    limit = 1 if script.size.uses_ray else submission.concurrency or submission.spec.concurrency or DEFAULT_MAX_JOBS
+    num_wanted = min(limit, len(everything.list_trials_to_run(selected)))
+    kept: list[QueuedJob] = []
+    outdated = []
+    for job in sorted(jobs, key=lambda job: job.is_waiting):
+        size = JobSize.from_script_name(job.script)
+        if job.user_id != os.getuid() or not is_queued_by_minrl(job, submission.sweep_dir):
+            # They may lack this user's permission for the code, so they do not count.
+            continue
+        if job.is_waiting:
+            is_kept = job.script == str(script.file) and len(kept) < num_wanted
+        else:
+            is_kept = size is not None and size.can_replace(script.size)
+        (kept if is_kept else outdated).append(job)
+    return JobChanges(kept, outdated, max(0, num_wanted - len(kept)))
+
+
+def _apply_job_changes(changes: JobChanges, script: JobScript, shared: SharedFolder) -> str:
+    """Returns the id of the new jobs; empty if there are none."""
+    cancel_waiting_jobs(changes.outdated, shared.path)
+    for job in changes.outdated:
+        if not job.is_waiting:
+            mark_job_ending(shared, job.attempt)
+            with suppress(SlurmError):  # it has just ended
+                run_slurm_command(["scancel", "--batch", "--signal=TERM", job.label])
+    if not changes.num_new:
+        return ""
+    (shared.path / LOGS_DIR).mkdir(exist_ok=True)
+    write_atomically(script.file, os.fsencode(script.text))
+    try:
+        output = run_slurm_command(script.build_command(changes.num_new), {**os.environ, **script.environment})
+    except SlurmError as error:
+        raise SlurmError(
+            f"the sweep is recorded, but Slurm has not taken its {pluralize(changes.num_new, 'job')} ({error}): "
+            "submit it again, with a lower --concurrency if they are too many"
+        ) from None
+    return output.strip().partition(";")[0]
+
+
+def _describe_size(size: JobSize) -> str:
+    resources = pluralize(size.cpus, "core") + (f" and {pluralize(size.gpus, 'GPU')}" if size.gpus else "")
+    return f"{resources} on each of {size.nodes} nodes" if size.uses_ray else resources
+
+
+def _describe_job_changes(changes: JobChanges, script: JobScript, job_id: str | None) -> str:
+    """job_id: None in a dry run."""
+    parts = []
+    if changes.num_new:
+        verb, suffix = ("would queue", "") if job_id is None else ("queued", f" as {job_id}")
+        parts.append(f"{verb} {pluralize(changes.num_new, 'job')} with {_describe_size(script.size)}{suffix}")
+    if changes.kept:
+        parts.append(f"{pluralize(len(changes.kept), 'earlier job')} will follow this submission")
+    if changes.outdated:
+        parts.append(f"{pluralize(len(changes.outdated), 'earlier job')} will end")
+    return f"Slurm: {'; '.join(parts) or 'no job is needed, because nothing is left to train'}"

@@ -1,0 +1,156 @@
+"""Finds, describes and stops the Slurm jobs of a sweep. Slurm knows their states, and the sweep keeps only these files:
+
+.slurm/scripts/NAME.sh       the scripts of `minrl submit --slurm`. Its jobs are those that run one of them
+.slurm/commands/NAME/        each command in a user's own job script that has submitted the sweep
+.slurm/ending/JOB.RESTARTS   jobs that will take no further submission
+.slurm/stop/                 the last `minrl stop`
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any
+
+from minrl.core.slurm import JobAttempt, QueuedJob, SlurmError, list_queued_jobs, run_slurm_command
+from minrl.core.terminal import escape_unprintable
+from minrl.core.values import join_truncated
+from minrl.sweeps.planning.submissions import SUBMISSION_KEY
+from minrl.sweeps.planning.trials import read_plan
+from minrl.sweeps.storage.shared_folder import SharedFolder
+
+SLURM_DIR = ".slurm"  # in the sweep's folder
+SCRIPTS_DIR = f"{SLURM_DIR}/scripts"
+COMMANDS_DIR = f"{SLURM_DIR}/commands"
+ENDING_DIR = f"{SLURM_DIR}/ending"
+STOP_RECORD = f"{SLURM_DIR}/stop/stop.json"
+MAX_LISTED_JOBS = 8  # in one line
+
+
+@dataclass(frozen=True)
+class JobCommand:
+    """A command of minrl in a Slurm job. arguments: a hash of those that decide what it submits."""
+
+    attempt: JobAttempt
+    arguments: str
+
+    @property
+    def record_name(self) -> str:
+        return f"{COMMANDS_DIR}/{self.attempt.array_id}-{self.arguments}/job.json"
+
+
+def record_job_command(shared: SharedFolder, command: JobCommand) -> None:
+    """Records that this command has submitted the sweep, unless another job of its `sbatch` has done so."""
+    shared.create(command.record_name, asdict(command.attempt))
+
+
+def find_submitting_attempt(shared: SharedFolder, command: JobCommand) -> JobAttempt | None:
+    """The job of the same `sbatch` in which this command has submitted the sweep."""
+    record = _read_record(shared, command.record_name)
+    return None if record is None else JobAttempt(**record)
+
+
+def list_submitting_arrays(shared: SharedFolder) -> set[str]:
+    """The ids of the users' own jobs that have submitted the sweep."""
+    return {name.partition("-")[0] for name in shared.list_subfolders(COMMANDS_DIR)}
+
+
+def has_used_slurm(shared: SharedFolder) -> bool:
+    return bool(list_job_scripts(shared.path) or list_submitting_arrays(shared))
+
+
+# --- the queue --------------------------------------------------------------------------------------------------------
+
+
+def list_sweep_jobs(shared: SharedFolder, with_ending: bool = False) -> list[QueuedJob]:
+    """The jobs that wait or run. Raises `SlurmError`.
+
+    with_ending: also those that will not follow the next submission.
+    """
+    scripts, arrays = list_job_scripts(shared.path), list_submitting_arrays(shared)
+    if not scripts and not arrays:
+        return []
+    files = [*scripts, *(shared.path / COMMANDS_DIR).glob("[!.]*")]
+    users = {str(os.getuid()), *(str(file.stat().st_uid) for file in files)}
+    ending = set(shared.list_subfolders(ENDING_DIR))
+    return [
+        job
+        for job in list_queued_jobs(f"--user={','.join(sorted(users))}")
+        if (is_queued_by_minrl(job, shared.path) or job.attempt.array_id in arrays)
+        and (with_ending or job.is_waiting or (job.state != "COMPLETING" and job.attempt.name not in ending))
+    ]
+
+
+def has_queued_jobs(shared: SharedFolder) -> bool:
+    """Whether jobs of `minrl submit` wait or run. False if Slurm cannot be asked, as in a copy of the runs folder."""
+    with suppress(SlurmError):
+        return bool(list_job_scripts(shared.path)) and any(
+            is_queued_by_minrl(job, shared.path) for job in list_sweep_jobs(shared)
+        )
+    return False
+
+
+def is_queued_by_minrl(job: QueuedJob, sweep_dir: Path) -> bool:
+    """Only such jobs are cancelled. A user's own script may do other work, too."""
+    return Path(job.script).parent == sweep_dir.resolve() / SCRIPTS_DIR
+
+
+def describe_slurm_jobs(jobs: Sequence[QueuedJob]) -> Iterator[str]:
+    """A line for the jobs on each node, and for those that wait for the same reason."""
+    labels: dict[str, list[str]] = {}
+    for job in sorted(jobs, key=lambda job: (job.is_waiting, len(job.label), job.label)):
+        state = f"waiting ({job.reason})" if job.is_waiting else f"{job.state.lower()} on {job.nodes}"
+        labels.setdefault(state, []).append(job.label)
+    for state, names in labels.items():
+        noun = "job" if len(names) == 1 else "jobs"
+        yield escape_unprintable(f"Slurm {noun} {join_truncated(names, MAX_LISTED_JOBS, ', ')}: {state}")
+
+
+def mark_job_ending(shared: SharedFolder, attempt: JobAttempt) -> None:
+    """Shows the next submission that it needs another job in place of this one."""
+    with suppress(OSError):  # that submission then queues one job too few, and `status` shows it
+        shared.create(f"{ENDING_DIR}/{attempt.name}/job.json", asdict(attempt))
+
+
+def cancel_waiting_jobs(jobs: Sequence[QueuedJob], sweep_dir: Path) -> int:
+    """Cancels those that minrl has queued for this user, and returns their number. Raises `SlurmError`."""
+    own = [job for job in jobs if job.user_id == os.getuid() and is_queued_by_minrl(job, sweep_dir)]
+    labels = [job.label for job in own if job.is_waiting]
+    if labels:
+        run_slurm_command(["scancel", *labels])
+    return len(labels)
+
+
+def list_job_scripts(sweep_dir: Path) -> list[Path]:
+    return list((sweep_dir / SCRIPTS_DIR).glob("[!.]*.sh"))
+
+
+# --- a stop that lasts ------------------------------------------------------------------------------------------------
+
+
+def record_stop(shared: SharedFolder) -> None:
+    """Keeps jobs that start later from training, until the sweep has a newer submission."""
+    (shared.path / STOP_RECORD).parent.mkdir(parents=True, exist_ok=True)
+    shared.write(STOP_RECORD, {SUBMISSION_KEY: read_submission_name(shared), "at": time.time()})
+
+
+def read_stop_time(shared: SharedFolder) -> float | None:
+    """When the user stopped the newest submission; None if no stop is in force."""
+    record = _read_record(shared, STOP_RECORD)
+    return float(record["at"]) if record and record[SUBMISSION_KEY] == read_submission_name(shared) else None
+
+
+def read_submission_name(shared: SharedFolder) -> str | None:
+    """The name of the newest submission."""
+    return (read_plan(shared.path) or {}).get(SUBMISSION_KEY)
+
+
+def _read_record(shared: SharedFolder, name: str) -> dict[str, Any] | None:
+    try:
+        return shared.read(name)
+    except FileNotFoundError:
+        return None
