@@ -52,7 +52,8 @@ def _submit_command(
 ) -> Path | None:
     for word in (file, *(settings or ())):
         if word.startswith("-"):
-            name, known = word.partition("=")[0], [name for option in context.command.params for name in option.opts]
+            name = word.partition("=")[0]
+            known = [flag for option in context.command.params for flag in option.opts if flag[:4] == name[:4]]
             raise ConfigError(
                 f"unknown option {name}{did_you_mean(name, known)}: write the options of sbatch after --, "
                 "as in `minrl submit FILE --slurm -- --time=8:00:00`"

@@ -62,7 +62,7 @@ def _stop_sweep(shared: SharedFolder) -> str | None:
     elif list_runner_folders(shared):
         add_stop_line(shared.path / RUNNER_STOP_FILE)
         parts.append(f"{name} stops after the current steps")
-    advice = "submit it again" if may_have_jobs else f"run `{command}` again"
+    advice = "submit the sweep again" if may_have_jobs else f"run `{command}` again"
     outcome = ", and ".join(filter(None, parts)) or f"no job will train {name}"
     return f"{outcome}: {advice} to resume"
 

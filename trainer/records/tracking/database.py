@@ -13,6 +13,7 @@ import math
 import os
 import sqlite3
 import tempfile
+import time
 from collections.abc import Iterator
 from functools import cache
 from importlib.metadata import version
@@ -130,7 +131,20 @@ def _migrate_database(file: Path, target: Path) -> None:
         _initialize_tables(engine)
     finally:
         engine.dispose()
+    if not file.is_file():
+        _add_default_experiment(new)
     os.replace(new, target)
+
+
+def _add_default_experiment(file: Path) -> None:
+    """MLflow would write the current folder into its SQL, which fails if the path has both kinds of quotes."""
+    now_ms = round(time.time() * 1000)
+    with sqlite_transaction(file) as database:
+        database.execute(
+            "INSERT INTO experiments (experiment_id, name, artifact_location, lifecycle_stage, creation_time, "
+            "last_update_time) VALUES (0, 'Default', ?, 'active', ?, ?)",
+            (f"{default_artifact_uri(file)}/0", now_ms, now_ms),
+        )
 
 
 def _rename_stale_journals(file: Path) -> None:
