@@ -22,6 +22,7 @@ from minrl.sweeps.progress.table import (
     format_state_counts,
     print_trial_details,
 )
+from minrl.sweeps.storage.slurm_jobs import list_job_scripts
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config.run_names import append_final_problem_count
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
@@ -43,11 +44,13 @@ def print_sweep_summary(
     outcome: SweepComparison | None,
     test: str | None = None,
     is_selection_done: bool = False,
+    is_job: bool = False,
 ) -> None:
     """Prints the summary, failed trials with their logs, and how to continue.
 
     test: the arguments of minrl that test the claims, if the sweep is a confirmation.
     is_selection_done: whether the trials of ``--seeds`` and ``--variants`` are finished.
+    is_job: whether a scheduler has started this process.
     """
     sweep = rows[0].path.parent.name
     console.print(f"{sweep}: {format_state_counts(rows)}", style="bold")
@@ -62,18 +65,18 @@ def print_sweep_summary(
         console.print(escape_unprintable(f"warning: the trials differ in {join_truncated(names, 4)}"), soft_wrap=True)
     has_failed = any(row.state is TrialState.failed for row in rows)
     num_left = sum(row.state not in FINISHED_STATES for row in rows)
+    again = "submit the sweep again" if is_job else "run the same command again"
     if stop.exit_code is not None:
-        console.print(f"stopped with {num_left} of {len(rows)} trials left: run the same command again to resume")
+        unless = ", unless this job is requeued" if is_job else ""
+        console.print(f"stopped with {num_left} of {len(rows)} trials left: {again} to resume{unless}")
     elif stop.over_budget and num_left:
-        console.print(
-            f"the budget is used up with {num_left} of {len(rows)} trials left: run the same command again to resume"
-        )
+        console.print(f"the budget is used up with {num_left} of {len(rows)} trials left: {again} to resume")
     elif is_selection_done and num_left:
         console.print(f"{num_left} of {len(rows)} trials left: run the sweep without --seeds and --variants for them")
     elif has_failed:
-        console.print("next: read the logs, then run the same command again for the failed trials")
+        console.print(f"next: read the logs, then {again} for the failed trials")
     elif num_left:
-        console.print(f"{num_left} of {len(rows)} trials left: run the same command again to resume")
+        console.print(f"{num_left} of {len(rows)} trials left: {again} to resume")
     elif test is not None:
         print_next_commands([(test, "the verdicts")], runs_dir, uri, console)
     elif (
@@ -140,6 +143,8 @@ def suggest_next_commands(
         and not outcome.is_tested
         and (add_seeds := suggest_add_seeds_command([row.seed for row in rows], sweep_argument))
     ):
+        if list_job_scripts(rows[0].path.parent):
+            add_seeds = f"submit {add_seeds.removeprefix('sweep ')} --slurm"
         yield add_seeds, "to test the difference"
     if sweep in list_sweep_claims_files():
         yield f"claims {sweep}", "the planned tests"

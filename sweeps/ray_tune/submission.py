@@ -16,6 +16,7 @@ from rich.console import Console
 from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError
 from minrl.core.signals import block_scheduler_signals
+from minrl.core.slurm import read_current_attempt
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.sweeps.planning.submissions import SubmissionRecord
 from minrl.sweeps.planning.trials import (
@@ -46,7 +47,7 @@ from minrl.sweeps.running.sweep_checks import check_machine
 from minrl.sweeps.running.tracking import check_mlflow_store
 from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import ObjectStorageFolder, SharedFolder
-from minrl.sweeps.storage.slurm_jobs import has_queued_jobs
+from minrl.sweeps.storage.slurm_jobs import has_queued_jobs, list_job_scripts
 from minrl.sweeps.storage.stopping import STOP_FILE, StopRequest, is_runner_ending
 from minrl.sweeps.storage.sync import StorageSync
 
@@ -63,6 +64,8 @@ def submit_sweep(submission: Submission, console: Console) -> int:
     """
     if not submission.is_job and has_queued_jobs(SharedFolder(submission.sweep_dir)):
         submission = replace(submission, by_slurm=True)
+    elif list_job_scripts(submission.sweep_dir) and read_current_attempt() is None:
+        console.print("note: this command trains on this machine. `minrl submit --slurm` would queue jobs, as before")
     previous = read_plan(submission.sweep_dir)
     trials = plan_and_check(submission, console)
     _check_nodes_and_storage(submission, trials, console)
@@ -115,7 +118,7 @@ def _handle_stop(submission: Submission, console: Console) -> Iterator[StopReque
             raise
         if stop.grace_over:
             console.print(f"not every step has ended within the {submission.spec.grace_s:g} s of grace")
-        console.print("stopped: run the same command again to resume")
+        console.print("stopped" if submission.is_job else "stopped: run the same command again to resume")
 
 
 def _check_nodes_and_storage(submission: Submission, trials: Sequence[PlannedTrial], console: Console) -> None:

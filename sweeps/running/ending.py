@@ -48,6 +48,7 @@ def finish_sweep(queue: JobQueue, rows: Sequence[TrialRow], console: Console) ->
             comparison,
             test,
             is_selection_done=all(row.state in FINISHED_STATES for row in selected),
+            is_job=submission.is_job,
         )
     return stop.exit_code or int(any(row.state is TrialState.failed for row in selected))
 

@@ -6,6 +6,7 @@ This is separate from `validate`, because a configuration can also be checked on
 from __future__ import annotations
 
 import shlex
+import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
@@ -23,6 +24,7 @@ from minrl.core.machine_check import (
     raise_if_fatal,
     read_driver_version,
 )
+from minrl.core.slurm import read_current_attempt
 from minrl.trainer.config.choices import Dtype, EngineBackend, GeneratorBackend, Offload
 from minrl.trainer.config.hub import is_hub_name, is_in_hub_cache, why_not_on_hub
 from minrl.trainer.config.model import parse_variant_at_step
@@ -100,7 +102,10 @@ def check_enough_gpus(config: TrialConfig) -> None:
         if not available and torch.version.cuda is None and (driver := read_driver_version()):
             remedies = ["run `make install-gpu`", *(finding.text for finding in find_old_driver(driver, LOCKED_CUDA))]
             raise MissingError(f"{requirement}, and this PyTorch is built without CUDA: {'. Also, '.join(remedies)}")
-        raise MissingError(f"{requirement}, and this machine has {available or 'none'}: use a machine with enough GPUs")
+        advice = "use a machine with enough GPUs"
+        if shutil.which("sbatch") and read_current_attempt() is None:
+            advice += ", or queue a sweep with `minrl submit FILE --slurm`"
+        raise MissingError(f"{requirement}, and this machine has {available or 'none'}: {advice}")
 
 
 def check_gpu_driver(config: TrialConfig) -> None:

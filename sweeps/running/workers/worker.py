@@ -144,7 +144,8 @@ def _finish_sweep_if_last(failed: bool, queue: JobQueue, shared: SharedFolder, c
     if num_others := len(list_live_workers(shared)):
         num_left = sum(row.state not in FINISHED_STATES for row in rows)
         others_text = "another" if num_others == 1 else f"{num_others} others"
-        console.print(f"this worker ends: {num_left} of {len(rows)} trials are left to {others_text}")
+        left_text = f"{num_left} of {len(rows)} trials are" if num_left else "the summary is"
+        console.print(f"this worker ends: {left_text} left to {others_text}")
         return queue.stop.exit_code or int(failed)
     with lock_sqlite_store(queue.submission.uri):
         queue.send_plan_to_mlflow()  # a retired trial may have got its run only after its retirement

@@ -1,0 +1,158 @@
+"""Runs commands on the login node of a real Slurm, which `cluster.sh` starts in namespaces of its own."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import cache
+from pathlib import Path
+
+import psutil
+import pytest
+
+from minrl.core.locks import hold_file_lock
+from minrl.core.nonfatal import STRICT_VARIABLE
+from minrl.sweeps.planning.ledger import TrialRow, read_ledger
+from tests.sweeps.conftest import ROOT
+
+SCRIPT = Path(__file__).with_name("cluster.sh")
+PRINT_ENVIRONMENT = "import json, os; print(json.dumps(dict(os.environ)), flush=True); input()"
+FOLDER_NAME = """my "best" $HOME; it's 5%j"""  # each test's paths have what a shell or Slurm could interpret
+
+
+class Cluster:
+    """user: an ordinary one, or root if others cannot use this Python. folder: the user's project."""
+
+    def __init__(self, pid: int, environment: dict[str, str]) -> None:
+        self.root, self.environment = Path(environment["CLUSTER"]), environment
+        self._enter = ["nsenter", f"--target={pid}", "--net", "--uts", "--mount", "--pid"]
+        self.folder = self.root / "home" / "user1" / FOLDER_NAME
+        self.folder.mkdir()
+        os.chown(self.folder, self.folder.parent.stat().st_uid, self.folder.parent.stat().st_gid)
+        self.user = "user1"
+        if self.run("python", "-c", "import minrl.core.slurm", check=False).returncode:
+            self.user = "root"
+
+    def start(self, *command: str, user: str | None = None, **options) -> subprocess.Popen[str]:
+        user = user or self.user
+        prefix = [] if user == "root" else ["setpriv", f"--reuid={user}", "--regid=lab", "--clear-groups"]
+        identity = {"USER": user, "LOGNAME": user, "HOME": str(self.root / "home" / user)}
+        command = (*self._enter, *prefix, "env", f"--chdir={self.folder}", *command)
+        return subprocess.Popen(
+            command, env=self.environment | identity, stdin=subprocess.DEVNULL, text=True, **options
+        )
+
+    def run(self, *command: str, user: str | None = None, check: bool = True) -> subprocess.CompletedProcess[str]:
+        """Errors are in `stdout`, too."""
+        process = self.start(*command, user=user, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        output, _ = process.communicate()
+        assert not check or process.returncode == 0, output
+        return subprocess.CompletedProcess(command, process.returncode, output)
+
+    def minrl(self, *arguments: str) -> str:
+        return self.run("minrl", *arguments).stdout
+
+    def list_jobs(self, state: str = "PENDING,RUNNING,COMPLETING") -> list[str]:
+        return self.run("squeue", "--noheader", "--array", f"--states={state}", "--format=%i").stdout.split()
+
+    def list_endings(self) -> list[str]:
+        """The state in which each attempt of a job has ended."""
+        words = (self.root / "jobs.txt").read_text().split()
+        return [word.removeprefix("JobState=") for word in words if word.startswith("JobState=")]
+
+    def read_rows(self, sweep: str = "small") -> list[TrialRow]:
+        sweep_dir = self.folder / "runs" / sweep
+        return read_ledger(sweep_dir) if (sweep_dir / "plan.json").exists() else []
+
+    def read_logs(self) -> str:
+        files = [*self.folder.glob("runs/*/sweep-logs/slurm-*"), *self.folder.glob("slurm-*.out")]
+        return "".join(f"==> {file.name} <==\n{file.read_text()}" for file in sorted(files))
+
+    def wait_until(self, condition: Callable[[], object]) -> None:
+        """Fails if the queue is empty before. Requeued jobs need not wait out Slurm's two minutes."""
+        while True:  # or pytest ends it
+            jobs = self.run("squeue", "--noheader", "--array", "--format=%i %r").stdout.splitlines()
+            if condition():
+                return
+            assert jobs, "all jobs have ended"
+            for job in jobs:
+                if job.endswith(" BeginTime"):
+                    self.run("scontrol", "update", f"job={job.split()[0]}", "StartTime=now", user="root", check=False)
+            time.sleep(1)
+
+    def wait_for_empty_queue(self) -> None:
+        self.wait_until(lambda: not self.list_jobs())
+
+    def preempt_all(self) -> None:
+        options = ["--partition=urgent", "--nodes=2", "--exclusive", "--chdir=/", "--output=/dev/null", "--wrap=true"]
+        self.run("sbatch", "--wait", *options, user="root")
+
+    def kill_node(self, node: str) -> None:
+        """Kills its daemon and the processes of its jobs. Slurm notices that after `SlurmdTimeout`."""
+        init = psutil.Process(int(self._enter[1].removeprefix("--target=")))
+        host = next(process for process in init.children() if process.cmdline()[1:3] == ["-N", node])
+        namespace = os.readlink(f"/proc/{host.pid}/ns/uts")
+        victims = []
+        for process in init.children(recursive=True):
+            with suppress(OSError, psutil.NoSuchProcess):
+                if os.readlink(f"/proc/{process.pid}/ns/uts") == namespace:
+                    process.suspend()  # so that none sees another one die
+                    victims.append(process)
+        for process in victims:
+            with suppress(psutil.NoSuchProcess):
+                process.kill()
+
+
+@contextmanager
+def start_cluster(**options: str) -> Iterator[Cluster]:
+    """options: the variables of `cluster.sh`. Skips the test if this machine cannot run Slurm."""
+    if reason := _why_unavailable():
+        pytest.skip(f"cannot start Slurm: {reason}")
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("MINRL_", "SLURM_"))}
+    environment.pop("MLFLOW_TRACKING_URI", None)
+    environment |= {"SLURM_ROOT": str(_get_packages_folder()), STRICT_VARIABLE: "1", "COLUMNS": "200", **options}
+    environment["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{environment['PATH']}"
+    command = ["bash", str(SCRIPT), "run", sys.executable, "-c", PRINT_ENVIRONMENT]
+    with subprocess.Popen(
+        command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    ) as process:
+        line = process.stdout.readline()
+        assert line.startswith("{"), line + process.stdout.read()
+        [init] = psutil.Process(process.pid).children()[0].children()
+        inside = json.loads(line)
+        inside["PYTHONPATH"] += f"{os.pathsep}{ROOT}"
+        cluster = Cluster(init.pid, inside)
+        try:
+            yield cluster
+        finally:
+            print(cluster.read_logs())  # pytest shows it after a failure
+            process.communicate("\n")
+
+
+def _get_packages_folder() -> Path:
+    return Path(os.environ.get("SLURM_ROOT") or Path(sys.prefix, "slurm"))
+
+
+@cache
+def _why_unavailable() -> str | None:
+    if os.geteuid():
+        return "it needs root"
+    for program in ("unshare", "nsenter", "setpriv", "ip", "mount"):
+        if shutil.which(program) is None:
+            return f"`{program}` is not installed"
+    if subprocess.run(["unshare", "--net", "--uts", "--mount", "--pid", "--fork", "true"]).returncode:
+        return "this machine allows no new namespaces"
+    folder = _get_packages_folder()
+    with hold_file_lock(Path(tempfile.gettempdir(), "minrl-tests-slurm.lock")):
+        if not (folder / "usr" / "bin" / "sbatch").exists():
+            fetch = subprocess.run(["bash", str(SCRIPT), "fetch", str(folder)], capture_output=True, text=True)
+            if fetch.returncode or not (folder / "usr" / "bin" / "sbatch").exists():
+                return f"Debian's packages did not download, so run `apt-get update`: {fetch.stderr[-200:]}"
+    return None
