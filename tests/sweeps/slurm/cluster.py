@@ -24,6 +24,7 @@ from tests.sweeps.conftest import ROOT
 
 SCRIPT = Path(__file__).with_name("cluster.sh")
 PRINT_ENVIRONMENT = "import json, os; print(json.dumps(dict(os.environ)), flush=True); input()"
+REQUEUED = "PENDING"  # the ending of a job that has requeued itself
 FOLDER_NAME = """my "best" $HOME; it's 5%j"""  # each test's paths have what a shell or Slurm could interpret
 
 
@@ -32,6 +33,7 @@ class Cluster:
 
     def __init__(self, pid: int, environment: dict[str, str]) -> None:
         self.root, self.environment = Path(environment["CLUSTER"]), environment
+        self._init = psutil.Process(pid)
         self._enter = ["nsenter", f"--target={pid}", "--net", "--uts", "--mount", "--pid"]
         self.folder = self.root / "home" / "user1" / FOLDER_NAME
         self.folder.mkdir()
@@ -96,18 +98,29 @@ class Cluster:
 
     def kill_node(self, node: str) -> None:
         """Kills its daemon and the processes of its jobs. Slurm notices that after `SlurmdTimeout`."""
-        init = psutil.Process(int(self._enter[1].removeprefix("--target=")))
-        host = next(process for process in init.children() if process.cmdline()[1:3] == ["-N", node])
-        namespace = os.readlink(f"/proc/{host.pid}/ns/uts")
-        victims = []
-        for process in init.children(recursive=True):
+        processes = self._list_processes(node)
+        for action in (psutil.Process.suspend, psutil.Process.kill):  # so that none sees another one die
+            for process in processes:
+                with suppress(psutil.NoSuchProcess):
+                    action(process)
+
+    def list_hosts_with(self, library: str) -> set[str]:
+        """The nodes on which a process has loaded a library with this text in its path."""
+        nodes = set()
+        for node in ("n1", "n2"):
+            for process in self._list_processes(node):
+                with suppress(OSError):
+                    if library in Path(f"/proc/{process.pid}/maps").read_text():
+                        nodes.add(node)
+        return nodes
+
+    def _list_processes(self, node: str) -> list[psutil.Process]:
+        processes = []
+        for process in self._init.children(recursive=True):
             with suppress(OSError, psutil.NoSuchProcess):
-                if os.readlink(f"/proc/{process.pid}/ns/uts") == namespace:
-                    process.suspend()  # so that none sees another one die
-                    victims.append(process)
-        for process in victims:
-            with suppress(psutil.NoSuchProcess):
-                process.kill()
+                processes.append((process, process.cmdline()[1:3], os.readlink(f"/proc/{process.pid}/ns/uts")))
+        host = next(namespace for _, arguments, namespace in processes if arguments == ["-N", node])
+        return [process for process, _, namespace in processes if namespace == host]
 
 
 @contextmanager

@@ -9,7 +9,7 @@ import pytest
 from minrl.sweeps.planning.ledger import TrialState
 from minrl.sweeps.planning.submissions import list_submission_files
 from tests.sweeps.conftest import ROOT
-from tests.sweeps.slurm.cluster import start_cluster
+from tests.sweeps.slurm.cluster import REQUEUED, start_cluster
 from tests.sweeps.slurm.conftest import read_starts, write_sweep
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1500)]
@@ -53,7 +53,7 @@ def test_one_command_runs_a_sweep_to_its_end(cluster):
     warn_of_time_limit(cluster)
     wait_for_starts(cluster, 2)
     finish(cluster)
-    assert cluster.list_endings() == ["REQUEUED", "COMPLETED"]
+    assert cluster.list_endings() == [REQUEUED, "COMPLETED"]
     assert count_submissions(cluster) == 1
     assert "restart 1" in cluster.minrl("logs", "small")
 
@@ -64,12 +64,16 @@ def test_submitting_again_adds_only_the_missing_jobs(cluster):
     cluster.minrl(*SUBMIT)
     assert cluster.list_jobs() == [first]
     cluster.minrl(*SUBMIT, "--add-seeds", "1-2")
-    assert first in cluster.list_jobs() and len(cluster.list_jobs()) == 3
+    assert first in cluster.list_jobs()
+    assert len(cluster.list_jobs()) == 3
     cluster.minrl("sweep", "my sweep.yaml", "--offline", "--add-seeds", "3")  # this node has no GPU
-    assert len(cluster.list_jobs()) == 3 and len(cluster.read_rows()) == 4 and not read_starts(cluster.folder)
+    assert len(cluster.list_jobs()) == 3
+    assert len(cluster.read_rows()) == 4
+    assert not read_starts(cluster.folder)
 
     cluster.minrl(*SUBMIT, "--concurrency=2", "--", "--hold", "--time=30")
-    assert first not in cluster.list_jobs() and len(cluster.list_jobs()) == 2
+    assert first not in cluster.list_jobs()
+    assert len(cluster.list_jobs()) == 2
     (cluster.folder / "release").touch()
     cluster.run("scontrol", "release", cluster.list_jobs()[0])
     finish(cluster)  # the other job is needless by then
@@ -83,7 +87,8 @@ def test_a_rejected_job_and_a_dry_run_leave_nothing(cluster):
     assert "#SBATCH --gres=gpu:1" in cluster.minrl(*SUBMIT, "--dry-run")
     write_sweep(cluster.folder, resources={"gpus": 3})
     assert cluster.run("minrl", *SUBMIT, check=False).returncode == 2
-    assert not cluster.list_jobs() and not (cluster.folder / "runs" / "small").exists()
+    assert not cluster.list_jobs()
+    assert not (cluster.folder / "runs" / "small").exists()
 
 
 def test_stop_lasts_until_the_next_submission_and_scancel_ends_a_job(cluster):
@@ -122,7 +127,7 @@ def test_a_job_without_progress_is_not_requeued_for_ever(cluster):
         cluster.wait_until(lambda: cluster.read_rows()[0].step == 2)
         warn_of_time_limit(cluster)
     cluster.wait_for_empty_queue()
-    assert cluster.list_endings() == ["REQUEUED"] * 3 + ["FAILED"]
+    assert cluster.list_endings() == [REQUEUED] * 3 + ["FAILED"]
     assert "higher --time" in cluster.minrl("logs", "small")
 
 
@@ -134,7 +139,8 @@ def test_a_script_of_an_earlier_release_neither_submits_an_edit_nor_undoes_a_sto
     wait_for_starts(cluster, 1)
     cluster.minrl("stop", "small")
     cluster.wait_for_empty_queue()
-    assert read_starts(cluster.folder) == ["0"] and count_submissions(cluster) == 1
+    assert read_starts(cluster.folder) == ["0"]
+    assert count_submissions(cluster) == 1
 
     cluster.run(sbatch[0], "--begin=now+1hour", *sbatch[1:])  # a new `sbatch` ends the stop
     cluster.run("sleep", "2")  # Slurm counts whole seconds
@@ -154,4 +160,5 @@ def test_the_example_scripts_continue_after_their_time_limit(cluster, script, op
     warn_of_time_limit(cluster)
     wait_for_starts(cluster, 4)
     finish(cluster)
-    assert sorted(read_starts(cluster.folder)) == ["0", "0", "1", "1"] and count_submissions(cluster) == 1
+    assert sorted(read_starts(cluster.folder)) == ["0", "0", "1", "1"]
+    assert count_submissions(cluster) == 1
