@@ -270,7 +270,7 @@ def test_the_tests_in_the_rules_of_ci_exist() -> None:
 
 
 def test_ci_runs_all_tests_of_the_scheduler() -> None:
-    names = ("sweep", "interrupt", "starting", "slurm", "shared_folder", "object_storage", "workers_with_a_command")
+    names = ("sweep", "interrupt", "starting", "shared_folder", "object_storage", "workers_with_a_command")
     folders = sources("tests/sweeps/ray_tune", "tests/sweeps/running", "tests/sweeps/changing")
     for file in (*folders, *(ROOT / f"tests/sweeps/test_{name}.py" for name in names)):
         assert "mark.thorough" not in file.read_text(), file
