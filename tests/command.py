@@ -28,7 +28,7 @@ PRELOADED = [
     "transformers.models.qwen2.modeling_qwen2",
     "minrl.cli.train",
     "minrl.trainer.trial.run",
-    "minrl.sweeps.ray_tune.submission",
+    "minrl.sweeps.run",
     "minrl.sweeps.ray_tune.tuner",
     "tests.sweeps.studies.audit.forked",
     __name__,

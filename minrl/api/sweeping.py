@@ -54,12 +54,13 @@ from minrl.sweeps.planning.submitted_sweep import (
 )
 from minrl.sweeps.planning.trials import PLAN_FILE, list_all_seeds, read_plan
 from minrl.sweeps.progress.conclusion import print_next_commands
+from minrl.sweeps.running.activity import wait_for_runners
 from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.running.submitting import list_plan_changes
 from minrl.sweeps.running.sweep_checks import check_machine
 from minrl.sweeps.slurm.roles import JobRole, choose_job_role
 from minrl.sweeps.storage.objects import ObjectStorage
-from minrl.sweeps.storage.shared_folder import open_shared_sweep_folder
+from minrl.sweeps.storage.shared_folder import SharedFolder, open_shared_sweep_folder
 from minrl.sweeps.storage.slurm_jobs import JobCommand
 from minrl.sweeps.studies.rehearsal.results import Rehearsal
 from minrl.trainer.records.tracking.store import choose_store_for_training
@@ -268,8 +269,8 @@ def run_sweep(request: SweepRequest) -> tuple[str, int]:
     return name, exit_code
 
 
-def submit_slurm_sweep(request: SweepRequest, sbatch_options: Sequence[str], is_dry_run: bool = False) -> str:
-    """Records the submission, and queues the Slurm jobs that it lacks. Returns the sweep's name."""
+def submit_slurm_sweep(request: SweepRequest, sbatch_options: Sequence[str], is_dry_run: bool = False) -> Submission:
+    """Records the submission, and queues the Slurm jobs that it lacks."""
     from minrl.sweeps.slurm.submitting import print_slurm_plan, submit_to_slurm  # only this command needs them
 
     unsupported = {
@@ -287,7 +288,13 @@ def submit_slurm_sweep(request: SweepRequest, sbatch_options: Sequence[str], is_
         print_slurm_plan(submission, sbatch_options, open_console())
     else:
         submit_to_slurm(_confirm_submission(request, submission), sbatch_options, open_console())
-    return submission.spec.name
+    return submission
+
+
+def run_slurm_sweep(request: SweepRequest, sbatch_options: Sequence[str]) -> tuple[str, int]:
+    """Submits the sweep, and waits for its jobs. Returns as `run_sweep`."""
+    submission = submit_slurm_sweep(request, sbatch_options)
+    return submission.spec.name, wait_for_runners(submission, SharedFolder(submission.sweep_dir))
 
 
 def _confirm_submission(request: SweepRequest, submission: Submission) -> Submission:
@@ -319,7 +326,7 @@ def _run_detached(request: SweepRequest, submission: Submission) -> tuple[str, i
 
 
 def _run_submission(request: SweepRequest, submission: Submission) -> tuple[str, int]:
-    from minrl.sweeps.ray_tune.submission import follow_sweep, submit_sweep  # a dry run does not need them
+    from minrl.sweeps.run import follow_sweep, submit_sweep  # a dry run does not need them
 
     if submission.follows:
         return submission.spec.name, follow_sweep(submission, open_console())

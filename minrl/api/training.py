@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import sys
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -131,6 +132,7 @@ def sweep(
     variants: str | Sequence[str] = (),
     seeds: Numbers | None = None,
     accept_edit: PathLike | Sequence[PathLike] = (),
+    slurm: str | Sequence[str] | None = None,
 ) -> Study:
     """Trains every variant with every seed, like ``minrl sweep``. Call it again to resume.
 
@@ -160,6 +162,8 @@ def sweep(
         variants: Only these variants run now, or are trained again. Defaults to all.
         seeds: The same for seeds, such as ``"0-2"``.
         accept_edit: Files or folders whose edits change no result. Trials stay, and comparisons do not name them.
+        slurm: Options of ``sbatch``, such as ``"--time=8:00:00"``. Slurm's jobs then train the trials, as with
+            ``minrl submit --slurm``. Ctrl-C only ends the waiting for them.
 
     Returns:
         The sweep's runs.
@@ -204,7 +208,11 @@ def sweep(
                 variants=(variants,) if isinstance(variants, str) else tuple(variants),
             ),
         )
-        name, exit_code = call_in_child("minrl.api.sweeping:run_sweep", request, path=path)
+        if slurm is None:
+            name, exit_code = call_in_child("minrl.api.sweeping:run_sweep", request, path=path)
+        else:
+            options = shlex.split(slurm) if isinstance(slurm, str) else list(slurm)
+            name, exit_code = call_in_child("minrl.api.sweeping:run_slurm_sweep", request, options, path=path)
     _check_sweep_exit_code(exit_code, name)
     return open_study(folder / name, folder, uri)
 

@@ -148,7 +148,7 @@ def logs_command(
 
     from minrl.core.terminal import open_console
     from minrl.sweeps.progress.logs import follow_logs
-    from minrl.sweeps.running.repair.leftovers import watch_sweep_activity
+    from minrl.sweeps.running.activity import watch_sweep_activity
     from minrl.sweeps.storage.shared_folder import open_shared_sweep_folder
 
     console = open_console()

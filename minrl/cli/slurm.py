@@ -60,5 +60,6 @@ def _submit_command(
             )
     changes = SweepChanges.from_options(settings, changing.scale, changing.seeds, changing.variants)
     values = options_to_kwargs(options, more_seeds, scheduling, location, reporting, consent)
-    name = submit_slurm_sweep(SweepRequest(file=file, changes=changes, may_ask=True, **values), context.obj, dry_run)
-    return None if dry_run else location.runs_dir / name
+    request = SweepRequest(file=file, changes=changes, may_ask=True, **values)
+    submission = submit_slurm_sweep(request, context.obj, dry_run)
+    return None if dry_run else submission.sweep_dir

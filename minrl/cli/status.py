@@ -50,7 +50,7 @@ def status_command(
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
     from minrl.sweeps.planning.ledger import list_sweep_names, make_no_sweep_error
-    from minrl.sweeps.running.repair.leftovers import describe_sweep_activity
+    from minrl.sweeps.running.activity import describe_sweep_activity
     from minrl.sweeps.running.start_log import describe_failed_starts, read_start_log
     from minrl.sweeps.storage.shared_folder import SharedFolder, open_shared_sweep_folder
 

@@ -18,7 +18,7 @@ from minrl.sweeps.progress.history import describe_submissions, list_submitted_s
 from minrl.sweeps.progress.matrix import render_status_matrix
 from minrl.sweeps.progress.table import build_trial_table, format_state_counts, print_trial_details
 from minrl.sweeps.progress.views import SweepProgress, load_progress_timing, watch_sweep
-from minrl.sweeps.running.repair.leftovers import read_waiting_lines, watch_sweep_activity
+from minrl.sweeps.running.activity import read_waiting_lines, watch_sweep_activity
 from minrl.sweeps.running.start_log import read_start_log, summarize_failed_starts
 from minrl.sweeps.storage.shared_folder import SharedFolder
 

@@ -27,7 +27,7 @@ from minrl.trainer.records.directory import (
     TrialRecord,
     TrialStatus,
 )
-from minrl.trainer.records.owner import is_owner_alive, read_current_phase
+from minrl.trainer.records.owner import read_current_phase, resolve_state
 from minrl.trainer.records.place import TrialPlace, read_trial_place
 from minrl.trainer.records.reevaluation import read_final_eval_settings, read_final_metrics, read_reevaluation
 from minrl.trainer.records.repair import find_record_damage
@@ -352,11 +352,9 @@ def _determine_state(record: TrialRecord, status: TrialStatus | None, steps: int
 def _derive_state_from_status(record: TrialRecord, status: TrialStatus | None, steps: int) -> TrialState:
     if status is None:  # also if the process was killed after creating the folder, before it wrote a status
         return TrialState.failed if _is_on_full_disk(record) else TrialState.planned
-    if status.state is LifecycleState.running:
-        return TrialState.running if is_owner_alive(status, record.path) else TrialState.interrupted
-    if has_more_steps(status, steps):
+    if status.state is not LifecycleState.running and has_more_steps(status, steps):
         return TrialState.interrupted
-    return TrialState(status.state.value)
+    return TrialState(resolve_state(status, record.path).value)
 
 
 def _find_state_reason(record: TrialRecord, status: TrialStatus | None, state: TrialState) -> str | None:

@@ -1,24 +1,17 @@
-"""What a scheduler's job checks before it follows a sweep. It may start hours after it was queued."""
+"""Connects a sweep with the jobs of a scheduler, which may start hours after they were queued."""
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable
-from contextlib import AbstractContextManager, ExitStack
+from dataclasses import replace
 
 from rich.console import Console
 
 from minrl.core.slurm import read_current_attempt
 from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
+from minrl.sweeps.running.locks import lock_submissions
 from minrl.sweeps.running.preparation import Submission
-from minrl.sweeps.running.repair.leftovers import SweepRunningError
-from minrl.sweeps.running.submitting import lock_submissions
 from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.sweeps.storage.slurm_jobs import mark_job_ending, read_stop_time
-from minrl.sweeps.storage.stopping import STOP_ALL, STOP_FILE, read_stop_lines
-from minrl.trainer.records.owner import HEARTBEAT_S, HEARTBEAT_TIMEOUT_S
-
-LOCK_POLL_S = 2.0
+from minrl.sweeps.storage.slurm_jobs import has_queued_jobs, list_job_scripts, mark_job_ending, read_stop_time
 
 
 def end_needless_job(submission: Submission, shared: SharedFolder, console: Console) -> bool:
@@ -39,22 +32,10 @@ def end_needless_job(submission: Submission, shared: SharedFolder, console: Cons
     return True
 
 
-def wait_for_sweep_lock(
-    lock: Callable[[], AbstractContextManager[None]], shared: SharedFolder, stack: ExitStack, console: Console
-) -> None:
-    """Takes the lock until `stack` closes. Its holder may be stopping, or on a node that has just died.
-
-    Raises `SweepRunningError` if it does neither.
-    """
-    deadline = None
-    while True:
-        try:
-            stack.enter_context(lock())
-            return
-        except SweepRunningError:
-            if deadline is None:
-                console.print("waiting for the process that runs the sweep to end")
-                deadline = time.monotonic() + HEARTBEAT_TIMEOUT_S + HEARTBEAT_S
-            elif time.monotonic() > deadline and STOP_ALL not in read_stop_lines(shared.path / STOP_FILE):
-                raise
-        time.sleep(LOCK_POLL_S)
+def hand_over_to_queued_jobs(submission: Submission, console: Console) -> Submission:
+    """The submission, `by_slurm` if the sweep has jobs in Slurm's queue."""
+    if not submission.is_job and has_queued_jobs(SharedFolder(submission.sweep_dir)):
+        return replace(submission, by_slurm=True)
+    if list_job_scripts(submission.sweep_dir) and read_current_attempt() is None:
+        console.print("note: this command trains on this machine. `minrl submit --slurm` would queue jobs, as before")
+    return submission

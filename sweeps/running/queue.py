@@ -16,7 +16,7 @@ from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.slurm import read_current_attempt
 from minrl.core.values import pluralize
-from minrl.sweeps.planning.ledger import CachedLedger, TrialRow, TrialState, read_trial_rows
+from minrl.sweeps.planning.ledger import FINISHED_STATES, CachedLedger, TrialRow, TrialState, read_trial_rows
 from minrl.sweeps.planning.submissions import (
     SUBMISSION_KEY,
     SubmissionRecord,
@@ -27,11 +27,11 @@ from minrl.sweeps.planning.submissions import (
 from minrl.sweeps.planning.submitted_sweep import load_submitted_trials
 from minrl.sweeps.planning.trials import PLAN_FILE, PlannedTrial, read_plan
 from minrl.sweeps.running.job import TrialJob
+from minrl.sweeps.running.locks import lock_submissions
 from minrl.sweeps.running.mlflow_run import open_sweep_run
 from minrl.sweeps.running.preparation import Submission, build_trial_job
 from minrl.sweeps.running.set_aside import StartEvent, StartOutcome, list_slots
 from minrl.sweeps.running.start_log import DRIVER, StartLog, describe_set_aside
-from minrl.sweeps.running.submitting import lock_submissions
 from minrl.sweeps.storage.presence import WAITING_FILE
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import mark_job_ending
@@ -148,6 +148,15 @@ class JobQueue:
             if self.submission.follows and (attempt := read_current_attempt()) is not None:
                 mark_job_ending(self._shared, attempt)
             return True
+
+    def list_trials_or_close(self) -> list[PlannedTrial]:
+        """The unfinished trials. If there are none, also in a newer submission, this runner takes no further one."""
+        while True:
+            rows = self.read_rows(list(self.jobs))
+            unfinished = [self.trials[row.path.name] for row in rows if row.state not in FINISHED_STATES]
+            if unfinished or self.close_unless_resubmitted():
+                return unfinished
+            self.send_plan_to_mlflow()
 
     def send_plan_to_mlflow(self) -> None:
         """Updates the sweep's run, and hides retired trials there. A failure does not stop the sweep."""

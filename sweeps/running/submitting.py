@@ -7,15 +7,13 @@ import os
 import shlex
 import socket
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import IO, Any
+from typing import Any
 from uuid import uuid4
 
 from rich.console import Console
 
-from minrl.core.locks import hold_file_lock
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
@@ -49,12 +47,14 @@ from minrl.sweeps.planning.trials import (
     sort_by_priority,
     write_plan,
 )
+from minrl.sweeps.running.locks import is_sweep_running
 from minrl.sweeps.running.preparation import Submission, build_submission_plan
 from minrl.sweeps.running.repair.leftovers import wait_for_orphaned_trials
 from minrl.sweeps.running.sweep_checks import check_machine, check_sweep_data
 from minrl.sweeps.running.trial_folders import prepare_trial_folders
-from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.shared_folder import ObjectStorageFolder, SharedFolder
 from minrl.sweeps.storage.slurm_jobs import record_job_command
+from minrl.sweeps.storage.sync import StorageSync
 from minrl.sweeps.storage.trial_reuse import find_reusable_trials, unlink_replaced_mirrors
 from minrl.trainer.custom_code.loading import get_code_search_folder
 from minrl.trainer.records.copy_rules import choose_copy_modes
@@ -62,7 +62,6 @@ from minrl.trainer.records.plan import get_sweep_id
 from minrl.trainer.records.repository import read_repository_state
 from minrl.trainer.records.source import get_user_name
 
-SUBMIT_LOCK_FILE = ".submit.lock"  # in the sweep's folder
 AUTHOR_VARIABLE = "MINRL_AUTHOR"  # `minrl submit` sends the result of `describe_author` to the cluster
 
 
@@ -76,11 +75,6 @@ class CheckedPlan:
     changes: str
 
 
-def lock_submissions(sweep_dir: Path) -> AbstractContextManager[IO[str]]:
-    """Keeps other submissions, and the end of a runner, waiting until the block has ended."""
-    return hold_file_lock(sweep_dir / SUBMIT_LOCK_FILE)
-
-
 def plan_and_check(submission: Submission, console: Console) -> list[PlannedTrial]:
     """Raises `ConfigError` if the sweep, its data or this machine would keep a trial from running."""
     missing: list[str] = []
@@ -89,6 +83,20 @@ def plan_and_check(submission: Submission, console: Console) -> list[PlannedTria
     check_sweep_data(submission, trials, console)
     submission.find_archived(trials)  # rejects an archive that cannot be read
     return trials
+
+
+def open_sweep_folder(submission: Submission, console: Console) -> tuple[SharedFolder, StorageSync | None]:
+    """Of a sweep in object storage, this machine then has a copy."""
+    sweep_dir, storage = submission.sweep_dir, submission.storage
+    if storage is None:
+        return SharedFolder(sweep_dir), None
+    shared, storage_sync = ObjectStorageFolder(sweep_dir, storage), StorageSync(storage, sweep_dir)
+    with console.status("reading the sweep from the storage"):
+        if is_sweep_running(shared):
+            shared.refresh()
+        else:
+            storage_sync.download()
+    return shared, storage_sync
 
 
 def print_plan(

@@ -9,7 +9,7 @@ from minrl.core.files import read_json, write_json
 from minrl.core.slurm import JobAttempt
 from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
 from minrl.sweeps.planning.submissions import read_submissions
-from minrl.sweeps.running.submitting import lock_submissions
+from minrl.sweeps.running.locks import lock_submissions
 from minrl.sweeps.slurm.roles import find_job_sweep
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import SLURM_DIR, cancel_waiting_jobs, list_sweep_jobs, read_stop_time

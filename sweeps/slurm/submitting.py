@@ -19,14 +19,9 @@ from minrl.core.values import pluralize
 from minrl.sweeps.file.changes import ALL_TRIALS
 from minrl.sweeps.planning.trials import PlannedTrial, read_plan
 from minrl.sweeps.progress.conclusion import print_next_commands
+from minrl.sweeps.running.locks import SweepRunningError, is_sweep_running, lock_submissions, read_lock_holder
 from minrl.sweeps.running.preparation import Submission
-from minrl.sweeps.running.repair.leftovers import SweepRunningError, is_sweep_running, read_lock_holder
-from minrl.sweeps.running.submitting import (
-    lock_submissions,
-    plan_and_check,
-    print_plan,
-    record_submission,
-)
+from minrl.sweeps.running.submitting import plan_and_check, print_plan, record_submission
 from minrl.sweeps.running.tracking import check_mlflow_store, open_tracking
 from minrl.sweeps.slurm.script import (
     JobScript,

@@ -25,7 +25,7 @@ from minrl.sweeps.planning.estimate.host_memory import find_memory_limit
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger, require_sweep
 from minrl.sweeps.planning.trial_code import TrialCode, TrialCodeFinder
 from minrl.sweeps.progress.variant_scores import select_shared_evaluation
-from minrl.sweeps.running.repair.leftovers import lock_sweep
+from minrl.sweeps.running.locks import lock_sweep
 from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config import TrialConfig

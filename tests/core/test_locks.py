@@ -16,7 +16,7 @@ from minrl.core import locks
 from minrl.core.errors import ConfigError
 from minrl.core.locks import acquire_file_lock, find_local_lock_option, hold_file_lock
 from minrl.sweeps.running.central_mirror import lock_sqlite_store
-from minrl.sweeps.running.repair.leftovers import SweepRunningError, lock_sweep, lock_sweep_shared
+from minrl.sweeps.running.locks import SweepRunningError, lock_sweep, lock_sweep_shared
 from minrl.trainer.records.cached_folders import ensure_cached_folder
 from minrl.trainer.records.owner import lock_trial_dir
 

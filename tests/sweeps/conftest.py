@@ -132,9 +132,9 @@ def trained_here(runs_dir: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.fixture
 def recorded_here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Has `minrl` record a sweep's trials as done, without training anything; the runs folder."""
-    monkeypatch.setattr("minrl.sweeps.ray_tune.submission._start_ray_early", lambda *_: nullcontext())
+    monkeypatch.setattr("minrl.sweeps.ray_tune.starting._start_ray_early", lambda *_: nullcontext())
     monkeypatch.setattr("minrl.sweeps.ray_tune.tuner.run_jobs", partial(run_jobs, recorded))
-    monkeypatch.setattr("minrl.sweeps.ray_tune.driver.BaseModelTraining", NoBases)
+    monkeypatch.setattr("minrl.sweeps.run.BaseModelTraining", NoBases)
     return tmp_path / "runs"
 
 

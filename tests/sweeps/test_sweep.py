@@ -149,7 +149,7 @@ def test_a_task_that_no_base_can_be_trained_on_is_rejected_in_one_line(
     tmp_path: Path, write_spec: Callable[..., Path], minrl: Minrl, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its process fails before any trial: Ray need not start."""
-    monkeypatch.setattr("minrl.sweeps.ray_tune.submission._start_ray_early", lambda *_: nullcontext())
+    monkeypatch.setattr("minrl.sweeps.ray_tune.starting._start_ray_early", lambda *_: nullcontext())
     (tmp_path / "bare.py").write_text(BARE_TASK)
     spec = write_spec(variants={"grpo": ["algorithm=grpo", "task.name=bare:Bare"]})
     code, printed = minrl("sweep", str(spec), "--offline")

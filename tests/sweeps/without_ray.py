@@ -47,9 +47,9 @@ def trained(job: TrialJob) -> str | None:
 
 def train_here(monkeypatch: pytest.MonkeyPatch) -> None:
     """Has `minrl` train a sweep's trials in this process."""
-    monkeypatch.setattr("minrl.sweeps.ray_tune.submission._start_ray_early", lambda *_: nullcontext())
+    monkeypatch.setattr("minrl.sweeps.ray_tune.starting._start_ray_early", lambda *_: nullcontext())
     monkeypatch.setattr("minrl.sweeps.ray_tune.tuner.run_jobs", partial(run_jobs, trained))
-    monkeypatch.setattr("minrl.sweeps.ray_tune.driver.BaseModelTraining", BasesHere)
+    monkeypatch.setattr("minrl.sweeps.run.BaseModelTraining", BasesHere)
     monkeypatch.setattr(
         "minrl.sweeps.running.job.redirect_output_to_log", lambda path: None
     )  # it would take what pytest prints, too

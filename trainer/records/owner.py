@@ -39,7 +39,7 @@ def lock_trial_dir(trial: Path) -> Iterator[None]:
     """
     new_parents = [folder for folder in trial.parents if not folder.exists()]
     status = _read_status_or_none(trial)
-    running = status is not None and status.state is LifecycleState.running and is_owner_alive(status, trial)
+    running = status is not None and resolve_state(status, trial) is LifecycleState.running
     owner = describe_owner(status, trial) if status is not None and running else None
     file, supports_locks = _acquire_lock_file(trial)
     try:
@@ -153,6 +153,12 @@ def read_current_phase(trial: Path) -> str | None:
         return (trial / HEARTBEAT_FILE).read_text(errors="replace") or None
     except OSError:
         return None
+
+
+def resolve_state(status: TrialStatus, trial: Path) -> LifecycleState:
+    """The state of the trial in this directory. A killed process leaves `running`, which then means `interrupted`."""
+    is_dead = status.state is LifecycleState.running and not is_owner_alive(status, trial)
+    return LifecycleState.interrupted if is_dead else status.state
 
 
 def is_owner_alive(status: TrialStatus, trial: Path) -> bool:

@@ -23,7 +23,7 @@ from minrl.sweeps.storage.trial_reuse import STAGING_PREFIX
 from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR
 from minrl.trainer.records.checksums import find_checksum_mismatches
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
-from minrl.trainer.records.owner import is_owner_alive, is_process_alive, lock_trial_dir
+from minrl.trainer.records.owner import is_process_alive, lock_trial_dir, resolve_state
 from minrl.trainer.records.repair import find_record_damage, reopen_trial
 
 BASES_DIR = ".bases"
@@ -108,7 +108,7 @@ def _find_trial_faults(record: TrialRecord) -> Iterator[FileFault]:
     """Finds files of a trial that cannot be read or have changed since they were written. Skips running trials."""
     with suppress(DamagedError):
         status = record.status()
-        if status is not None and status.state is LifecycleState.running and is_owner_alive(status, record.path):
+        if status is not None and resolve_state(status, record.path) is LifecycleState.running:
             return
     record_faults = list(find_record_damage(record))
     for fault in record_faults:

@@ -11,7 +11,8 @@ from minrl.core.errors import DamagedError
 from minrl.sweeps.planning.ledger import list_sweep_names, list_trial_folders, require_sweep
 from minrl.sweeps.planning.submissions import read_submissions
 from minrl.sweeps.planning.trials import read_plan
-from minrl.sweeps.running.repair.leftovers import SUPERSEDED_DIR, lock_sweep
+from minrl.sweeps.running.locks import lock_sweep
+from minrl.sweeps.running.repair.leftovers import SUPERSEDED_DIR
 from minrl.sweeps.storage.trial_reuse import STAGING_PREFIX
 from minrl.trainer.records.directory import TrialRecord
 

@@ -12,7 +12,7 @@ from minrl.core.slurm import SlurmError
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated, pluralize
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_ledger
-from minrl.sweeps.running.repair.leftovers import list_runner_folders
+from minrl.sweeps.running.locks import list_runner_folders
 from minrl.sweeps.storage.presence import stop_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import (

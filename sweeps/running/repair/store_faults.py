@@ -15,8 +15,8 @@ from minrl.core.addresses import default_tracking_uri, make_sqlite_uri, parse_sq
 from minrl.core.errors import DamagedError
 from minrl.core.keys import SINGLE
 from minrl.core.terminal import open_console, with_progress_bar
+from minrl.sweeps.running.locks import lock_sweep
 from minrl.sweeps.running.repair.doctor import FileFault
-from minrl.sweeps.running.repair.leftovers import lock_sweep
 from minrl.sweeps.running.repair.syncing import list_syncable_sweeps, list_trial_records, sync_to_mlflow
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.repair import DAMAGED_SUFFIX

@@ -13,8 +13,8 @@ from minrl.core.terminal import with_progress_bar
 from minrl.core.values import join_truncated
 from minrl.sweeps.planning.ledger import list_sweep_names, read_ledger, reject_archive
 from minrl.sweeps.planning.trials import read_plan
+from minrl.sweeps.running.locks import SweepRunningError, lock_sweep
 from minrl.sweeps.running.mlflow_run import PageWriter, finish_mlflow_sweep_run, open_sweep_run
-from minrl.sweeps.running.repair.leftovers import SweepRunningError, lock_sweep
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.repair import find_record_damage
 from minrl.trainer.records.tracking.parent import (

@@ -36,17 +36,12 @@ from minrl.sweeps.progress.notifications import send_notification
 from minrl.sweeps.progress.views import NonfatalView, SweepProgress, open_nonfatal_view
 from minrl.sweeps.running.central_mirror import lock_sqlite_store, mirror_trials_to_mlflow
 from minrl.sweeps.running.ending import finish_sweep
-from minrl.sweeps.running.following import end_needless_job, wait_for_sweep_lock
+from minrl.sweeps.running.following import end_needless_job
+from minrl.sweeps.running.locks import lock_submissions, lock_sweep_shared, wait_for_sweep_lock
 from minrl.sweeps.running.mlflow_run import send_ended_trials
 from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.running.queue import JobQueue
-from minrl.sweeps.running.repair.leftovers import lock_sweep_shared
-from minrl.sweeps.running.submitting import (
-    build_submission_record,
-    lock_submissions,
-    print_plan_changes,
-    publish_submission,
-)
+from minrl.sweeps.running.submitting import build_submission_record, print_plan_changes, publish_submission
 from minrl.sweeps.running.sweep_checks import check_machine, check_sweep_data
 from minrl.sweeps.running.tracking import check_mlflow_store, open_tracking
 from minrl.sweeps.running.trial_folders import handle_outdated_trials
@@ -71,7 +66,7 @@ EVICTED_MESSAGE = "other workers have taken this worker's trial, because it was 
 
 
 def run_worker(submission: Submission, console: Console) -> int:
-    """Trains free trials until none is left. Returns the exit code, as `sweeps.ray_tune.submission.submit_sweep`.
+    """Trains free trials until none is left. Returns the exit code, as `sweeps.run.submit_sweep`.
 
     It first submits the sweep, unless it only `follows` it.
     """

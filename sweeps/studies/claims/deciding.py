@@ -37,7 +37,7 @@ from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
 from minrl.sweeps.planning.trials import list_all_seeds, read_plan
-from minrl.sweeps.ray_tune.submission import submit_sweep
+from minrl.sweeps.run import submit_sweep
 from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.running.repair.syncing import sync_to_mlflow
 from minrl.sweeps.studies.reevaluation import reevaluate_sweep

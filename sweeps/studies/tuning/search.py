@@ -34,7 +34,7 @@ from minrl.sweeps.file.spec import SPECS_DIR, Scalar, SweepSpec
 from minrl.sweeps.file.values import TuningRecord
 from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
 from minrl.sweeps.planning.trials import expand_to_trials, format_override, read_plan
-from minrl.sweeps.ray_tune.submission import submit_sweep
+from minrl.sweeps.run import submit_sweep
 from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.studies.tuning.file import write_tuned_sweep_file
 from minrl.sweeps.studies.tuning.grid import TuningCell, TuningGrid, build_tuning_grid, widen_grid

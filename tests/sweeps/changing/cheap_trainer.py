@@ -54,8 +54,8 @@ class Study:
         self.is_running = False
         self.environment = {**os.environ, "PYTHONPATH": str(ROOT), "XDG_CACHE_HOME": str(folder / "cache")}
         monkeypatch.setattr("sys.dont_write_bytecode", True)
-        monkeypatch.setattr("minrl.sweeps.ray_tune.submission._start_ray_early", lambda *_: nullcontext())
-        monkeypatch.setattr("minrl.sweeps.ray_tune.driver.BaseModelTraining", NoBases)
+        monkeypatch.setattr("minrl.sweeps.ray_tune.starting._start_ray_early", lambda *_: nullcontext())
+        monkeypatch.setattr("minrl.sweeps.run.BaseModelTraining", NoBases)
         monkeypatch.setattr("minrl.sweeps.ray_tune.tuner.run_jobs", self._run_jobs)
         monkeypatch.setattr("minrl.sweeps.storage.trial.wait_for_base_model", lambda *_: True)
         monkeypatch.setattr("minrl.sweeps.running.job.redirect_output_to_log", lambda path: None)

@@ -12,7 +12,7 @@ from contextlib import suppress
 import pytest
 
 from minrl.sweeps.planning.ledger import read_ledger
-from minrl.sweeps.running.repair.leftovers import read_lock_holder
+from minrl.sweeps.running.locks import read_lock_holder
 from minrl.trainer.records.directory import TrialRecord
 from tests.sweeps.without_ray import train_here
 

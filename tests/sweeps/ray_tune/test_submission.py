@@ -176,7 +176,7 @@ def test_only_one_machine_writes_to_a_sqlite_store(
         recorded(job)
 
     monkeypatch.setattr("minrl.sweeps.ray_tune.tuner.run_jobs", partial(run_jobs, run))
-    monkeypatch.setattr("minrl.sweeps.ray_tune.submission.check_cluster", lambda *_: None)
+    monkeypatch.setattr("minrl.sweeps.ray_tune.starting.check_cluster", lambda *_: None)
     sweep(*options)
     assert [store is not None for store in stores] == [written_by_trials]
 

@@ -32,7 +32,7 @@ from minrl.trainer.records.directory import (
     TrialRecord,
     list_saved_steps,
 )
-from minrl.trainer.records.owner import is_owner_alive
+from minrl.trainer.records.owner import resolve_state
 from minrl.trainer.records.reevaluation import read_all_metric_lines, read_reevaluation
 from minrl.trainer.records.source import read_trial_source
 from minrl.trainer.records.tracking.annotations import build_source_tags
@@ -105,10 +105,8 @@ def read_trial_score(record: TrialRecord) -> TrialScore | None:
 def read_final_status(record: TrialRecord) -> RunEnd | None:
     """How the trial ended. None if it never started or still runs, because then its process writes to MLflow."""
     status = record.status()
-    if status is None or (status.state is LifecycleState.running and is_owner_alive(status, record.path)):
+    if status is None or (state := resolve_state(status, record.path)) is LifecycleState.running:
         return None
-    # A killed process wrote no end.
-    state = LifecycleState.interrupted if status.state is LifecycleState.running else status.state
     return RunEnd(state, status.reason, int(status.updated_at * 1000))
 
 

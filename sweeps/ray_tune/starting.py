@@ -1,0 +1,77 @@
+"""Makes sure that Ray can run a sweep before it is recorded, and handles signals while Ray runs."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+
+from rich.console import Console
+
+from minrl.core.signals import block_scheduler_signals
+from minrl.sweeps.planning.trials import (
+    PlannedTrial,
+)
+from minrl.sweeps.ray_tune.clusters.checks import check_cluster
+from minrl.sweeps.running.locks import is_sweep_running
+from minrl.sweeps.running.preparation import Submission
+from minrl.sweeps.running.tracking import check_mlflow_store
+from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.stopping import StopRequest
+
+
+@contextmanager
+def handle_stop(submission: Submission, console: Console) -> Iterator[StopRequest]:
+    """Handles signals. One that ends the block leaves its exit code in the request."""
+    # Ray reads this when it is imported. Otherwise it prints a page for each process that dies.
+    os.environ["RAY_DEDUP_LOGS_SKIP_REGEX"] = "worker died or was killed"
+    stop = StopRequest(submission.sweep_dir, submission.spec.budget_s, submission.spec.grace_s)
+    stop.install()
+    try:
+        yield stop
+    except KeyboardInterrupt:
+        if stop.exit_code is None:
+            raise
+        if stop.grace_over:
+            console.print(f"not every step has ended within the {submission.spec.grace_s:g} s of grace")
+        console.print("stopped" if submission.is_job else "stopped: run the same command again to resume")
+
+
+def check_nodes_and_storage(submission: Submission, trials: Sequence[PlannedTrial], console: Console) -> None:
+    """Raises `ConfigError` if the nodes of a Ray cluster could not run the trials, or the storage is not writable."""
+    if submission.address is not None:
+        with console.status("asking the cluster's nodes"):
+            check_cluster(submission.address, submission.runs_dir, trials, submission.storage)
+    elif submission.storage is not None:
+        with submission.storage.temporary_marker():
+            pass  # only checks that it is writable
+
+
+@contextmanager
+def start_ray_and_mlflow(
+    submission: Submission, trials: Sequence[PlannedTrial], shared: SharedFolder, stop: StopRequest, console: Console
+) -> Iterator[None]:
+    """Raises `ConfigError` if Ray does not start on this machine, or if the store does not answer."""
+    with ExitStack() as stack:
+        # The display's thread must not receive SIGTERM either: Ray's handler would end this process.
+        with block_scheduler_signals(), console.status("starting Ray"):
+            stack.enter_context(_start_ray_early(submission, trials, stop))
+        if not is_sweep_running(shared):
+            check_mlflow_store(submission, console)
+        yield
+
+
+def _start_ray_early(
+    submission: Submission, trials: Sequence[PlannedTrial], stop: StopRequest
+) -> AbstractContextManager[None]:
+    """Starts Ray on this machine if there are trials to run, so that nothing is written if it cannot start."""
+    archived = submission.find_archived(trials)
+    has_work = any(submission.has_to_run(row) and row.trial_id not in archived for row in submission.read_rows(trials))
+    is_running = is_sweep_running(SharedFolder(submission.sweep_dir))
+    is_elsewhere = submission.trains_elsewhere or submission.storage or is_running
+    if not has_work or is_elsewhere or submission.on_start is not None:  # Ray would keep the caller's output open
+        return nullcontext()
+    # Imported here, because a finished sweep should not wait for Ray.
+    from minrl.sweeps.ray_tune.connection import connect_to_ray
+
+    return connect_to_ray(None, stop)

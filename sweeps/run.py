@@ -1,0 +1,138 @@
+"""One sweep, on one page: plan, check, record, run with Ray Tune, finish.
+
+A *submission* is the sweep file with the command's options. It is recorded in the sweep's folder, and a *runner* takes
+its jobs from the newest record. So a later submission changes a sweep while it runs. Each job is one trial, a variant
+with one seed, and calls `trainer.trial.run`. It writes its own folder, of which MLflow gets a copy.
+
+The runner is Ray Tune's *driver*, on this machine or on a Ray cluster. Without Ray, *workers* take jobs from the same
+queue, and have the same end (`running.workers.worker`). On Slurm, the login node does the steps up to the record
+(`slurm.submitting`), and its jobs are the runners.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import ExitStack, nullcontext
+from functools import partial
+
+from rich.console import Console
+
+from minrl.sweeps.planning.ledger import read_ledger
+from minrl.sweeps.planning.submissions import SubmissionRecord
+from minrl.sweeps.planning.trials import PlannedTrial, read_plan
+from minrl.sweeps.progress.conclusion import mark_failed_if_error
+from minrl.sweeps.progress.logs import SweepLog
+from minrl.sweeps.ray_tune.scheduling import JobSchedule
+from minrl.sweeps.ray_tune.starting import check_nodes_and_storage, handle_stop, start_ray_and_mlflow
+from minrl.sweeps.running.activity import leave_to_runners
+from minrl.sweeps.running.display import announce_start, open_sweep_log, show_progress
+from minrl.sweeps.running.driver_mirror import follow_into_mlflow, keep_sweep_run_current
+from minrl.sweeps.running.ending import finish_sweep
+from minrl.sweeps.running.following import end_needless_job, hand_over_to_queued_jobs
+from minrl.sweeps.running.locks import lock_sweep, take_turn, wait_for_sweep_lock
+from minrl.sweeps.running.preparation import Submission
+from minrl.sweeps.running.queue import JobQueue
+from minrl.sweeps.running.repair.leftovers import wait_for_orphaned_trials
+from minrl.sweeps.running.submitting import open_sweep_folder, plan_and_check, print_plan, record_submission
+from minrl.sweeps.running.sweep_checks import check_machine
+from minrl.sweeps.running.tracking import open_tracking
+from minrl.sweeps.storage.bases import BaseModelError, BaseModelTraining
+from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.stopping import StopRequest
+from minrl.sweeps.storage.sync import StorageSync
+
+
+def submit_sweep(submission: Submission, console: Console) -> int:
+    """`minrl sweep`: runs the unfinished trials. Returns 0, 1 if a trial failed, or 130 or 143 if stopped.
+
+    Raises `ConfigError` before anything is written if something is wrong with the sweep, the machine or the store.
+    """
+    submission = hand_over_to_queued_jobs(submission, console)
+    previous = read_plan(submission.sweep_dir)
+    trials = plan_and_check(submission, console)
+    check_nodes_and_storage(submission, trials, console)
+    shared, storage_sync = open_sweep_folder(submission, console)
+    if storage_sync is not None:  # object storage may have seeds that were added elsewhere
+        previous, trials = read_plan(submission.sweep_dir), submission.plan_trials()
+    plan = print_plan(submission, trials, previous, console)
+
+    with handle_stop(submission, console) as stop:
+        with start_ray_and_mlflow(submission, trials, shared, stop, console), ExitStack() as driver_lock:
+            with take_turn(shared, stop, driver_lock, console, submission.by_slurm) as is_driver:
+                record, trials = record_submission(submission, plan, shared, console, has_runners=not is_driver)
+            if is_driver:
+                return _drive_sweep(submission, record, trials, shared, storage_sync, stop, console)
+        return leave_to_runners(submission, record, trials, shared, console)  # the sweep has runners already
+    return stop.exit_code or 0
+
+
+def _drive_sweep(
+    submission: Submission,
+    record: SubmissionRecord,
+    trials: Sequence[PlannedTrial],
+    shared: SharedFolder,
+    storage_sync: StorageSync | None,
+    stop: StopRequest,
+    console: Console,
+) -> int:
+    """Runs the trials of this submission and of later ones. Then stores and prints the results."""
+    submission, tracking = open_tracking(submission, record.plan, console)
+    queue = JobQueue(submission, record, trials, shared, tracking, stop, console)
+    with open_sweep_log(queue, shared, console) as log:
+        with keep_sweep_run_current(queue), storage_sync or nullcontext():
+            if submission.follows:
+                queue.follow()
+            errors = _run_with_tune(queue, storage_sync, console, log)
+        rows = [mark_failed_if_error(row, errors.get(row.path.name)) for row in queue.read_rows()]
+        return finish_sweep(queue, rows, console)
+
+
+def _run_with_tune(
+    queue: JobQueue, storage_sync: StorageSync | None, console: Console, log: SweepLog | None
+) -> dict[str, str]:
+    """Trains missing base models, and runs each job as a trial of Ray Tune. Returns Tune's errors by trial folder.
+
+    The schedule chooses which job starts next, and on which GPUs. Tune starts its process, and restarts it if it dies.
+    """
+    if not (to_run := queue.list_trials_or_close()):
+        return {}
+    progress = announce_start(queue, to_run, console, log)
+    from minrl.sweeps.ray_tune.tuner import run_jobs  # only here, because a finished sweep needs no Ray
+
+    with (
+        BaseModelTraining(queue.submission.bases_dir) as bases,
+        show_progress(queue, progress, bases, console, log) as refresh_display,
+        follow_into_mlflow(queue) as refresh_mlflow,
+    ):
+        schedule = JobSchedule(queue, bases, storage_sync, console)
+
+        def on_tick() -> None:
+            schedule.follow()  # takes a newer submission
+            refresh_mlflow()
+            try:
+                refresh_display()
+            except BaseModelError as error:
+                schedule.restart_after_base_error(error)
+
+        run_jobs(schedule, on_tick)
+    queue.follow()  # for the summary, if a submission came just before a stop
+    return schedule.errors
+
+
+def follow_sweep(submission: Submission, console: Console) -> int:
+    """`minrl sweep` in a scheduler's job: drives the newest submission, and records none."""
+    assert submission.resumes is not None
+    shared, storage_sync = open_sweep_folder(submission, console)
+    if end_needless_job(submission, shared, console):
+        return 0
+    trials = submission.plan_trials()
+    check_machine(submission, trials, console)
+    check_nodes_and_storage(submission, trials, console)
+    with handle_stop(submission, console) as stop, ExitStack() as driver_lock:
+        wait_for_sweep_lock(partial(lock_sweep, shared.path, is_driver=True), shared, driver_lock, console)
+        driver_lock.enter_context(stop.fresh_stop_file())
+        if end_needless_job(submission, shared, console):  # a stop before the line above has not reached this process
+            return 0
+        wait_for_orphaned_trials(partial(read_ledger, shared.path), console)
+        return _drive_sweep(submission, submission.resumes, trials, shared, storage_sync, stop, console)
+    return stop.exit_code or 0
