@@ -271,7 +271,7 @@ def run_sweep(request: SweepRequest) -> tuple[str, int]:
 
 def submit_slurm_sweep(request: SweepRequest, sbatch_options: Sequence[str], is_dry_run: bool = False) -> Submission:
     """Records the submission, and queues the Slurm jobs that it lacks."""
-    from minrl.sweeps.slurm.submitting import print_slurm_plan, submit_to_slurm  # only this command needs them
+    from minrl.sweeps.slurm.submitting import check_sbatch, print_slurm_plan, submit_to_slurm  # rarely needed
 
     unsupported = {
         "--address": (request.address, "minrl starts Ray in the job"),
@@ -283,6 +283,7 @@ def submit_slurm_sweep(request: SweepRequest, sbatch_options: Sequence[str], is_
     for option, (value, reason) in unsupported.items():
         if value is not None:
             raise ConfigError(f"--slurm does not support {option}: {reason}")
+    check_sbatch(sbatch_options, must_exist=not is_dry_run)
     submission = replace(request.build_submission(), by_slurm=True)
     if is_dry_run:
         print_slurm_plan(submission, sbatch_options, open_console())

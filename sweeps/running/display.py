@@ -56,7 +56,7 @@ def print_expected_time(submission: Submission, to_run: Sequence[PlannedTrial], 
 def announce_start(
     queue: JobQueue, to_run: Sequence[PlannedTrial], console: Console, log: SweepLog | None
 ) -> SweepProgress:
-    """Prints the expected time, and saves it for other processes. With ``--detach``, the user's command then returns."""
+    """Prints the expected time, and saves it for other processes. ``--detach`` then returns."""
     submission, record = queue.submission, queue.record
     expected_s = print_expected_time(submission, to_run, console)
     concurrency = submission.choose_concurrency(to_run)

@@ -68,6 +68,8 @@ class SbatchOptions(tuple[str, ...]):
         for names, advice in _REJECTED_OPTIONS.items():
             if self.find_value(*names) is not None:
                 raise ConfigError(f"sbatch's option {names[0]} is not supported: {advice}")
+        if (nodes := self.find_value("--nodes", "-N")) is not None and not (nodes.isdecimal() and int(nodes)):
+            raise ConfigError(f"--nodes={nodes}: write one number of nodes, such as --nodes=2")
         for previous, word in zip(("", *self), self, strict=False):
             if not word.startswith("-") and (not previous.startswith("-") or "=" in previous):
                 raise ConfigError(f"{word!r} is no option of sbatch: write minrl's settings before the --")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+import shutil
 import tempfile
 from collections.abc import Sequence
 from contextlib import suppress
@@ -52,6 +53,13 @@ class JobChanges:
     kept: Sequence[QueuedJob]
     outdated: Sequence[QueuedJob]
     num_new: int
+
+
+def check_sbatch(options: Sequence[str], must_exist: bool) -> None:
+    """Raises `ConfigError` for what is wrong with any sweep. Call it first, because the other checks take longer."""
+    SbatchOptions(options).check()
+    if must_exist and shutil.which("sbatch") is None:
+        raise ConfigError("sbatch not found: run this on a login node of a Slurm cluster, or add --dry-run")
 
 
 def submit_to_slurm(submission: Submission, sbatch_options: Sequence[str], console: Console) -> None:
@@ -144,6 +152,8 @@ def _choose_job_script(
             return script
     script, first_error = rejected[0]
     message = f"Slurm accepts no job with {_describe_size(script.size)} ({first_error})"
+    if shutil.which("sbatch") is None:
+        message = "sbatch not found, so Slurm has not checked this script"
     if not is_dry_run:
         raise ConfigError(f"{message}: --dry-run shows the script, and your options after -- override its lines")
     console.print(escape_unprintable(f"warning: {message}"), soft_wrap=True)
@@ -152,8 +162,6 @@ def _choose_job_script(
 
 def _list_node_counts(trials: Sequence[PlannedTrial], options: SbatchOptions) -> list[int]:
     if (given := options.find_value("--nodes", "-N")) is not None:
-        if not given.isdigit() or int(given) < 1:
-            raise ConfigError(f"--nodes={given}: write one number of nodes, such as --nodes=2")
         return [int(given)]
     ranks = max(trial.config.engine.ranks for trial in trials)
     return [nodes for nodes in range(1, ranks + 1) if ranks % nodes == 0]

@@ -14,6 +14,7 @@ from uuid import uuid4
 from minrl.core.errors import MachineError
 from minrl.core.files import write_json
 from minrl.core.repeater import PeriodicThread
+from minrl.core.slurm import read_current_attempt
 from minrl.sweeps.storage.shared_folder import WORKERS_DIR, SharedFolder
 from minrl.trainer.records.owner import HEARTBEAT_S, HEARTBEAT_TIMEOUT_S, is_process_alive
 
@@ -43,6 +44,8 @@ class WorkerPresence:
 
     def __enter__(self) -> Self:
         process = {"host": socket.gethostname(), "pid": os.getpid(), "since": time.time()}
+        if (attempt := read_current_attempt()) is not None:
+            process |= {"slurm_job": attempt.job_id, "restarts": attempt.restarts}
         self._shared.create(f"{_get_worker_folder(self.name)}/{PROCESS_FILE}", process)
         self.folder.mkdir(parents=True, exist_ok=True)
         write_json(self.folder / PROCESS_FILE, process)  # also for commands that see only this machine's copy
@@ -79,7 +82,8 @@ class WorkerMonitor:
 
     A worker on another machine counts as gone after `HEARTBEAT_TIMEOUT_S` without a new heartbeat. The time is measured
     here, because the clocks of two machines may differ by more than that. It starts again if this process could not
-    look for a while: the storage may have been unreachable for all workers.
+    look for a while: the storage may have been unreachable for all workers. If Slurm has given that worker up, and
+    requeued its job as this one, the heartbeat's age is enough.
     """
 
     def __init__(self, shared: SharedFolder) -> None:
@@ -96,6 +100,8 @@ class WorkerMonitor:
             return WorkerLiveness.gone
         if process["host"] == socket.gethostname():
             return WorkerLiveness.alive if is_process_alive(process["pid"], process["since"]) else WorkerLiveness.gone
+        if _is_earlier_attempt(process) and time.time() - heartbeat_at >= HEARTBEAT_TIMEOUT_S:
+            return WorkerLiveness.gone
         now = time.monotonic()
         if worker not in self._heartbeats or heartbeat_at != self._heartbeats[worker][0]:
             self._heartbeats[worker] = heartbeat_at, now, worker in self._heartbeats
@@ -125,6 +131,11 @@ def _seems_alive(shared: SharedFolder, worker: str) -> bool:
     if process["host"] == socket.gethostname():
         return is_process_alive(process["pid"], process["since"])
     return time.time() - heartbeat_at < HEARTBEAT_TIMEOUT_S
+
+
+def _is_earlier_attempt(process: dict[str, Any]) -> bool:
+    attempt = read_current_attempt()
+    return attempt is not None and process.get("slurm_job") == attempt.job_id and process["restarts"] < attempt.restarts
 
 
 def _read_process_and_heartbeat(shared: SharedFolder, worker: str) -> tuple[dict[str, Any], float]:

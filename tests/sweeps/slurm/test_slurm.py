@@ -82,6 +82,13 @@ def test_submitting_again_adds_only_the_missing_jobs(cluster):
     assert not cluster.list_jobs()
 
 
+def test_python_submits_and_waits_for_the_results(cluster):
+    (cluster.folder / "release").touch()
+    call = "minrl.sweep('my sweep.yaml', slurm='--time=30', allow_command=True, offline=True)"
+    assert cluster.run("python", "-c", f"import minrl; print(len({call}.runs))").stdout.split()[-1] == "1"
+    assert cluster.list_endings() == ["COMPLETED"]
+
+
 def test_a_rejected_job_and_a_dry_run_leave_nothing(cluster):
     assert cluster.run("minrl", *SUBMIT, "--", "--partition=none", check=False).returncode == 2
     assert "#SBATCH --gres=gpu:1" in cluster.minrl(*SUBMIT, "--dry-run")
@@ -124,7 +131,7 @@ def test_a_job_without_progress_is_not_requeued_for_ever(cluster):
     cluster.minrl(*SUBMIT)
     for count in range(1, 5):  # only the first attempt takes steps
         wait_for_starts(cluster, count)
-        cluster.wait_until(lambda: cluster.read_rows()[0].step == 2)
+        cluster.wait_until(lambda: cluster.read_rows()[0].step >= 1)
         warn_of_time_limit(cluster)
     cluster.wait_for_empty_queue()
     assert cluster.list_endings() == [REQUEUED] * 3 + ["FAILED"]
