@@ -211,10 +211,9 @@ class SweepRequest:
         attempt = read_current_attempt()
         if attempt is None or not self.may_ask or can_ask_user() or self.follow or self.until_decided:
             return self
-        options = [self.changes, self.add_seeds, self.confirm, self.retrain, self.rerun_changed, self.keep_code]
-        options += [tuple(self.accept_edit), tuple(self.reuse)]
-        command = JobCommand(attempt, hash_json([self.file, repr(options)]))
-        changes_plan = self.changes != NO_CHANGES or self.keep_code is not None or any(options[1:])
+        options = (self.add_seeds, self.confirm, self.retrain, self.rerun_changed, *self.accept_edit, *self.reuse)
+        command = JobCommand(attempt, hash_json([self.file, repr(self.changes), self.keep_code, *options]))
+        changes_plan = self.changes != NO_CHANGES or self.keep_code is not None or any(options)
         choice = choose_job_role(command, self.file, self.runs_dir.resolve(), self.storage, changes_plan)
         if choice.role is JobRole.submits:
             return replace(self, job_command=command)

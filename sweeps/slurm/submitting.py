@@ -185,7 +185,7 @@ def plan_job_changes(
     limit = 1 if script.size.uses_ray else submission.concurrency or submission.spec.concurrency or DEFAULT_MAX_JOBS
     num_wanted = min(limit, len(everything.list_trials_to_run(selected)))
     kept: list[QueuedJob] = []
-    outdated = []
+    outdated: list[QueuedJob] = []
     for job in sorted(jobs, key=lambda job: job.is_waiting):
         size = JobSize.from_script_name(job.script)
         if job.user_id != os.getuid() or not is_queued_by_minrl(job, submission.sweep_dir):
