@@ -22,6 +22,7 @@ from pathlib import Path
 from types import FrameType
 
 from minrl.core.errors import MachineError
+from minrl.core.signals import block_scheduler_signals
 from minrl.core.slurm import JobAttempt, find_queued_job, read_current_attempt, run_slurm_command
 
 POLL_S = 0.2
@@ -68,7 +69,8 @@ def main(arguments: Sequence[str]) -> int:
             _wait_for_command(signals, attempt)
             if _is_interrupted_by_slurm(signals, attempt) and progress.should_requeue(_is_warned(signals)):
                 print("this job goes back into the queue", flush=True)
-                run_slurm_command(["scontrol", "requeue", attempt.job_id])
+                with block_scheduler_signals():  # Slurm may signal `scontrol` before that has got its answer
+                    run_slurm_command(["scontrol", "requeue", attempt.job_id])
             exit_code = 128 + signals.received[0] if signals.command is None else signals.command.wait()
         progress.cancel_needless_jobs()
     except MachineError as error:

@@ -168,4 +168,5 @@ def test_the_example_scripts_continue_after_their_time_limit(cluster, script, op
     wait_for_starts(cluster, 4)
     finish(cluster)
     assert sorted(read_starts(cluster.folder)) == ["0", "0", "1", "1"]
+    assert "error: scontrol" not in cluster.read_logs()
     assert count_submissions(cluster) == 1
