@@ -182,6 +182,21 @@ def _temporary_path(path: Path) -> Path:
 
 
 @contextmanager
+def scratch_folder(parent: Path) -> Iterator[Path]:
+    """A hidden folder in `parent` while the block runs.
+
+    Unlike those of `tempfile`, it has the umask's permissions. So a colleague can remove it after a kill.
+    """
+    folder = _temporary_path(parent / "scratch")
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir()
+    try:
+        yield folder
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+@contextmanager
 def atomic_path(path: Path, replace: bool = True) -> Iterator[Path]:
     """A temporary path next to `path` to write to.
 

@@ -5,7 +5,6 @@ peft is imported in functions, because full training does not need it.
 
 from __future__ import annotations
 
-import tempfile
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -15,7 +14,7 @@ from safetensors.torch import load_file, save_file
 from torch import Tensor
 from transformers import PreTrainedModel
 
-from minrl.core.files import read_json, reset_file_permissions, translate_disk_errors, write_json
+from minrl.core.files import read_json, reset_file_permissions, scratch_folder, translate_disk_errors, write_json
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.machine import ADAPTER_DIR
 from minrl.trainer.models.adapter_names import (
@@ -56,8 +55,8 @@ def save_lora_policy(
 
 
 def _save_merged_model(model: PreTrainedModel, folder: Path, weights: NamedWeights, dtype: torch.dtype) -> None:
-    with tempfile.TemporaryDirectory(dir=folder, ignore_cleanup_errors=True) as scratch:
-        save_model(model, folder, _offload_merged_weights(model, weights, dtype, Path(scratch)))
+    with scratch_folder(folder) as scratch:
+        save_model(model, folder, _offload_merged_weights(model, weights, dtype, scratch))
     set_saved_dtype(folder, str(dtype).removeprefix("torch."))
 
 
@@ -94,11 +93,11 @@ def merge_saved_adapter(folder: Path, base: str | None = None) -> None:
     base = base or PeftConfig.from_pretrained(folder / ADAPTER_DIR).base_model_name_or_path
     model = load_adapted_model(folder, base, torch.float32)
     merged_dtype = torch.bfloat16 if _is_rounded_sum(folder) else torch.float32
-    with tempfile.TemporaryDirectory(dir=folder, prefix=".merged") as temporary:
-        _save_merged_model(model, Path(temporary), iter_merged_weights(model), merged_dtype)
-        complete_from_base(resolve_model_folder(base), Path(temporary))
-        reset_file_permissions(Path(temporary))
-        written = {file.name: file for file in Path(temporary).iterdir() if file.name != GENERATION_CONFIG_FILE}
+    with scratch_folder(folder) as temporary:
+        _save_merged_model(model, temporary, iter_merged_weights(model), merged_dtype)
+        complete_from_base(resolve_model_folder(base), temporary)
+        reset_file_permissions(temporary)
+        written = {file.name: file for file in temporary.iterdir() if file.name != GENERATION_CONFIG_FILE}
         last = written.pop(CONFIG_FILE)  # written last, because it marks a folder as a model
         for file in (*written.values(), last):
             file.replace(folder / file.name)

@@ -86,8 +86,9 @@ def copy_base_model_files(base: Path | str, policy: Path) -> None:
     for name in {GENERATION_CONFIG_FILE, *TOKENIZER_FILES, *vocabulary, *others}:
         if (base_folder / name).is_file():
             shutil.copyfile(base_folder / name, policy / name)
-    if (base_folder / TEMPLATES_DIR).is_dir():
-        shutil.copytree(base_folder / TEMPLATES_DIR, policy / TEMPLATES_DIR)
+    for template in (base_folder / TEMPLATES_DIR).glob("*.jinja"):  # `copytree` would copy the folder's permissions
+        (policy / TEMPLATES_DIR).mkdir(exist_ok=True)
+        shutil.copyfile(template, policy / TEMPLATES_DIR / template.name)
     if not vocabulary:  # some kinds of tokenizer keep it in other files
         with translate_disk_errors(policy):
             tokenizer.save_pretrained(policy)

@@ -77,5 +77,7 @@ def write_copy(path: Path, content: bytes, mode: int) -> None:
     with atomic_path(path) as temporary:
         temporary.touch(OWNER_ONLY)
         temporary.write_bytes(content)
+        if not mode & stat.S_IROTH and temporary.stat().st_gid != os.getegid():  # the folder has passed on its group
+            mode &= OWNER_ONLY
         with suppress(PermissionError):  # the file system has no permissions
             temporary.chmod(mode)

@@ -12,7 +12,7 @@ LOG_FILE = "log.txt"
 def redirect_output_to_log(path: Path) -> None:
     """Writes Python's logging and all output of the process to the trial's log. Earlier attempts are kept."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o666)
     for stream in (1, 2):
         os.dup2(descriptor, stream)
     os.close(descriptor)

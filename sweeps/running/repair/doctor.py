@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 
 from minrl.core.errors import ConfigError, DamagedError
-from minrl.core.files import read_checksummed_json
+from minrl.core.files import read_bytes, read_checksummed_json, write_atomically
 from minrl.core.terminal import with_progress_bar
 from minrl.sweeps.planning.submissions import find_corrupted_code, list_submission_files
 from minrl.sweeps.planning.trials import PLAN_COPY, PLAN_FILE
@@ -78,7 +78,8 @@ def _find_plan_faults(sweep_dir: Path) -> Iterator[FileFault]:
         other = PLAN_COPY if name == PLAN_FILE else PLAN_FILE
         file = sweep_dir / name
         if intact_by_name.get(other):
-            yield FileFault(file, DAMAGED, "its copy takes its place", partial(shutil.copy2, sweep_dir / other, file))
+            restore = partial(write_atomically, file, read_bytes(sweep_dir / other))
+            yield FileFault(file, DAMAGED, "its copy takes its place", restore)
         else:
             yield FileFault(
                 file,

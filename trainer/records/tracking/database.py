@@ -120,6 +120,7 @@ def _migrate_database(file: Path, target: Path) -> None:
     new = target.with_name(f".{target.name}.new")
     for path in (new, *_journal_files(new)):
         path.unlink(missing_ok=True)
+    new.touch()  # SQLite would let only the owner write, whatever the umask allows. Journals get the same permissions
     if file.is_file():
         with sqlite_transaction(file) as old, contextlib.closing(sqlite3.connect(new)) as copy:
             old.backup(copy)
