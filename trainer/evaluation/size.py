@@ -34,3 +34,8 @@ def final_evaluation_size(config: TrialConfig) -> EvaluationSize | None:
         return None
     last_k = list_final_response_counts(config.evaluation)[0]
     return EvaluationSize(k, config.evaluation.final_problems, last_weights_k=last_k if last_k < k else None)
+
+
+def saves_last_checkpoint(config: TrialConfig) -> bool:
+    """Whether the last step gets a checkpoint: to keep it, or so that a kill in the final evaluation loses no step."""
+    return config.trainer.keep_state or final_evaluation_size(config) is not None

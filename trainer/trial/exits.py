@@ -11,6 +11,7 @@ from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.custom_code.loading import wrap_custom_code_errors
 from minrl.trainer.engines.distributed.error_reports import find_error_report
 from minrl.trainer.engines.distributed.forced_exit import call_before_forced_exit
+from minrl.trainer.evaluation.size import saves_last_checkpoint
 from minrl.trainer.records.checkpoint import prune_checkpoints
 from minrl.trainer.records.checksums import write_checksums
 from minrl.trainer.records.directory import (
@@ -28,7 +29,7 @@ log = logging.getLogger(__name__)
 
 def finish_trial(trial: RunningTrial) -> TrialStatus:
     """Writes what remains of the trial: its policies, and the state from which it can take more steps."""
-    if trial.config.trainer.keep_state:
+    if saves_last_checkpoint(trial.config):
         trial.saver.save_checkpoint(trial.progress)
     trial.report_phase(trial.progress.step, "saving and evaluating the final policy")
     seed_global_rngs(trial.config, "final")

@@ -20,7 +20,7 @@ from minrl.trainer.loop import train_step
 from minrl.trainer.records.checkpoint import save_checkpoint
 from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.trainer.records.trial_ids import compute_trial_id
-from minrl.trainer.trial import checkpoints, run
+from minrl.trainer.trial import checkpoints, exits, run
 from minrl.trainer.trial.run import run_trial
 
 Compose = Callable[..., TrialConfig]
@@ -106,3 +106,29 @@ def test_policies_are_kept_as_they_were_after_their_step(tmp_path: Path, tiny_co
     assert weights(kept) == weights(tmp_path / "short" / "policy") != weights(trial / "policy")
     assert {file.name for file in kept.iterdir()} == {file.name for file in (trial / "policy").iterdir()}
     assert "policies/step_2/model.safetensors" in (trial / "SHA256SUMS").read_text()
+
+
+@pytest.mark.parametrize(("final_k", "saved_step"), [("2", 2), ("null", None)])
+def test_an_interrupted_final_evaluation_repeats_no_step(
+    tmp_path: Path,
+    tiny_config: Compose,
+    bases_dir: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    final_k: str,
+    saved_step: int | None,
+) -> None:
+    def interrupt(_: object) -> None:
+        raise KeyboardInterrupt
+
+    settings = ("trainer.steps=2", "trainer.checkpoint_every=10", "trainer.keep_state=false")
+    config = tiny_config(*settings, f"evaluation.final_k={final_k}", "evaluation.final_problems=4")
+    record = TrialRecord(tmp_path / "trial")
+    with monkeypatch.context() as patch:
+        patch.setattr(exits, "save_and_evaluate_policies", interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            list(start(config, record.path, bases_dir))
+    assert (record.checkpoint_step() or None) == saved_step
+    statuses = list(start(config, record.path, bases_dir))
+    assert [status.step for status in statuses] == ([2] if saved_step else [0, 1, 2])
+    assert statuses[-1].state is LifecycleState.done
+    assert not list(record.path.glob("checkpoints/*"))

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.accelerators import ACCELERATORS, Accelerator
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
+from minrl.trainer.evaluation.size import saves_last_checkpoint
 from minrl.trainer.trial.forecast.compute_time import (
     StepWork,
     TimeEstimate,
@@ -103,7 +104,7 @@ def checkpoint_bytes(config: TrialConfig, shape: DecoderShape, parameters: int) 
 def max_checkpoints_on_disk(config: TrialConfig) -> int:
     """A checkpoint is deleted only when the next one is complete."""
     trainer = config.trainer
-    written = (trainer.steps - 1) // trainer.checkpoint_every + trainer.keep_state
+    written = (trainer.steps - 1) // trainer.checkpoint_every + saves_last_checkpoint(config)
     return min(2, written)
 
 
@@ -133,7 +134,7 @@ def estimate_saving_seconds(config: TrialConfig, shape: DecoderShape, parameters
     state += average
     stall_s = max(0.0, state / WRITE_BYTES_PER_S - trainer.checkpoint_every * step)
     checkpoints = (trainer.steps - 1) // trainer.checkpoint_every
-    last_checkpoint_s = copy_s + state / WRITE_BYTES_PER_S if trainer.keep_state else 0.0
+    last_checkpoint_s = copy_s + state / WRITE_BYTES_PER_S if saves_last_checkpoint(config) else 0.0
     policies = (
         (count_final_policies(config) + count_intermediate_policies(config))
         * policy_bytes(config, shape, parameters)

@@ -37,7 +37,9 @@ def test_two_checkpoints_during_training_and_one_afterwards() -> None:
     assert plain.peak - plain.after == 12 * MILLION
     assert written("trainer.keep_state=false").state == 0
     assert written("trainer.checkpoint_every=100").checkpoints == 12 * MILLION, "after the last step alone"
-    assert written("trainer.checkpoint_every=100", "trainer.keep_state=false").checkpoints == 0
+    without_state = ("trainer.checkpoint_every=100", "trainer.keep_state=false")
+    assert written(*without_state, "evaluation.final_k=4").checkpoints == 12 * MILLION, "during the final evaluation"
+    assert written(*without_state, "evaluation.final_k=null").checkpoints == 0
     assert written("algorithm=ppo").state == 24 * MILLION, "the critic's, too"
 
 
