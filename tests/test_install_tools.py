@@ -23,10 +23,15 @@ def write_program(path, script):
     path.chmod(0o755)
 
 
+def write_nvidia_smi(folder, driver):
+    row = f'case $1 in *=driver_version) echo {driver};; *) echo "$i, GPU-$i, 24000, 0, RTX 4090";; esac'
+    write_program(folder / "nvidia-smi", f"for i in 0 1; do {row}; done")
+
+
 @pytest.fixture
 def machine(tmp_path, monkeypatch):
     """A suitable machine with two GPUs. The folder has its programs and headers."""
-    write_program(tmp_path / "nvidia-smi", "echo 580.65.06; echo 580.65.06")
+    write_nvidia_smi(tmp_path, "580.65.06")
     for name in ("gcc", "g++"):
         write_program(tmp_path / name, 'read line; [ "$line" = "#include <stdlib.h>" ]')
     (tmp_path / "Python.h").touch()
@@ -54,7 +59,7 @@ def test_a_suitable_machine_passes_silently(machine, capsys):
 
 
 def test_all_problems_are_listed_at_once(machine, monkeypatch, capsys):
-    write_program(machine / "nvidia-smi", "echo 550.54.15; echo 550.54.15")
+    write_nvidia_smi(machine, "550.54.15")
     write_program(machine / "gcc", "exit 1")
     (machine / "g++").unlink()
     (machine / "Python.h").unlink()
@@ -72,7 +77,7 @@ def test_a_login_node_gets_only_a_warning(machine):
 
 
 def test_an_old_driver_with_a_newer_libcuda_passes(machine, monkeypatch):
-    write_program(machine / "nvidia-smi", "echo 550.54.15")
+    write_nvidia_smi(machine, "550.54.15")
     monkeypatch.setattr(install_check, "HAS_LOCKED_CUDA", "pass")
     assert fatal_by_topic(machine) == {}
 

@@ -81,7 +81,7 @@ def find_gpu_environment_problems(venv: Path) -> Iterator[MachineFinding]:
             "system", f"vLLM for CUDA needs Linux, and this system is {sys.platform}: use a Linux machine"
         )
         return
-    gpus = len(machine_check.query_gpus("name"))
+    gpus = len(machine_check.read_gpus())
     driver = machine_check.read_driver_version()
     if not gpus:  # normal on a login node, and while an image is built
         text = "nvidia-smi reports no GPU here: to train on this machine, check its NVIDIA driver"

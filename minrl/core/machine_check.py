@@ -67,7 +67,7 @@ class GpuReading(NamedTuple):
         return name == self.number or (name.startswith("GPU-") and self.uuid.startswith(name))
 
 
-def query_gpus(field: str, timeout_s: float = TIMEOUT_S) -> list[str]:
+def _run_gpu_query(field: str, timeout_s: float = TIMEOUT_S) -> list[str]:
     """The value of a field of nvidia-smi for each GPU; empty if nvidia-smi is missing or gives no answer."""
     command = ["nvidia-smi", f"--query-gpu={field}", "--format=csv,noheader,nounits"]
     try:
@@ -81,7 +81,7 @@ def query_gpus(field: str, timeout_s: float = TIMEOUT_S) -> list[str]:
 
 def read_gpus(timeout_s: float = TIMEOUT_S) -> list[GpuReading]:
     """The GPUs that nvidia-smi lists, whatever CUDA_VISIBLE_DEVICES hides."""
-    lines = query_gpus("index,uuid,memory.total,memory.used,name", timeout_s)
+    lines = _run_gpu_query("index,uuid,memory.total,memory.used,name", timeout_s)
     rows = ([cell.strip() for cell in line.split(",", 4)] for line in lines)
     return [
         GpuReading(row[0], row[1] if row[1].startswith("GPU-") else row[0], _to_int(row[2]), _to_int(row[3]), row[4])
@@ -97,13 +97,13 @@ def _to_int(cell: str) -> int | None:
 
 def read_gpu_memory_gib(timeout_s: float = TIMEOUT_S) -> float | None:
     """The memory of the smallest GPU; None if unknown. PyTorch would use GPU memory to find it out."""
-    sizes = query_gpus("memory.total", timeout_s)
-    return min(map(int, sizes)) / 1024 if sizes and all(map(str.isdigit, sizes)) else None
+    smallest_mib = min((gpu.total_mib or 0 for gpu in read_gpus(timeout_s)), default=0)
+    return smallest_mib / 1024 if smallest_mib else None
 
 
 def read_driver_version() -> str | None:
     """The version of NVIDIA's driver, such as ``580.65.06``; None without one."""
-    text = DRIVER_FILE.read_text() if os.access(DRIVER_FILE, os.R_OK) else " ".join(query_gpus("driver_version"))
+    text = DRIVER_FILE.read_text() if os.access(DRIVER_FILE, os.R_OK) else " ".join(_run_gpu_query("driver_version"))
     version = re.search(r"\d{3,}(\.\d+)+", text)
     return version[0] if version else None
 

@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.core.code_copy import read_from_copy
-from minrl.core.machine_check import query_gpus
+from minrl.core.machine_check import read_gpus
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.config.hub import find_cached_model_commit
@@ -203,6 +203,7 @@ def _describe_gpu(config: TrialConfig) -> dict[str, str]:
 
 def _query_visible_gpus() -> list[str]:
     """The names of this process's GPUs, without starting CUDA. A container may list others, and then all count."""
-    rows = [[cell.strip() for cell in line.split(",", 2)] for line in query_gpus("index,uuid,name")]
-    visible = os.environ.get("CUDA_VISIBLE_DEVICES", "").split(",")
-    return [row[-1] for row in rows if not set(row[:2]).isdisjoint(visible)] or [row[-1] for row in rows]
+    gpus = read_gpus()
+    entries = [entry.strip() for entry in os.environ.get("CUDA_VISIBLE_DEVICES", "").split(",")]
+    visible = [gpu for gpu in gpus if any(map(gpu.has_name, entries))]
+    return [gpu.name for gpu in visible or gpus]

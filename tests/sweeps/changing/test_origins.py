@@ -14,6 +14,7 @@ from minrl import open_study
 from minrl.sweeps.progress.conclusion import print_sweep_summary
 from minrl.trainer.records import origin_recorder
 from minrl.trainer.records.origin import read_origin
+from tests.mock_gpus import MockGpus
 from tests.sweeps.changing.project import CONFIG, DATA, PACKAGE, UNUSED, Project
 
 TASK = """
@@ -177,6 +178,14 @@ def test_an_upgrade_and_another_gpu_are_named(project, monkeypatch):
         monkeypatch.setattr(origin_recorder, "_describe_gpu", lambda config, gpu=gpu: {origin_recorder.GPU_TYPE: gpu})
         project.submit("--retrain", "--variants", variant)
     assert project.list_lines() == ["a and b also differ in the type of GPU"]
+    assert "differ in the type of GPU" in " ".join(project.minrl("compare", "week", "--no-png").split())
+
+
+def test_the_type_of_gpu_comes_from_nvidia_smi(tmp_path, monkeypatch):
+    MockGpus(tmp_path, monkeypatch).show(0, 0, name="NVIDIA H100")
+    for visible, count in (("1", 1), ("GPU-1a", 1), ("0, 1", 2), ("7", 2)):
+        monkeypatch.setenv("CUDA_VISIBLE_DEVICES", visible)
+        assert origin_recorder._query_visible_gpus() == ["NVIDIA H100"] * count
 
 
 def test_runs_without_a_record_compare_as_before(project, caplog):
