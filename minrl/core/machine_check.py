@@ -6,6 +6,7 @@ runs on Python 3.7. `trainer.trial.machine_needs` chooses the checks for trials.
 
 from __future__ import annotations
 
+import errno
 import os
 import re
 import shlex
@@ -13,6 +14,7 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+import tempfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -27,6 +29,7 @@ MIN_DRIVERS = {12: 525, 13: 580}  # by CUDA's major version
 LOCKED_CUDA = 13  # of PyTorch and vLLM in constraints-gpu.txt
 SHARED_MEMORY = Path("/dev/shm")
 MIN_SHARED_BYTES = GIB // 2  # Docker's default of 64 MiB often fails, and the usual advice of 1 GiB must pass
+MIN_FREE_BYTES = 2**16  # with less, a disk or a quota counts as full
 COMPILERS = {"C": ("CC", ("gcc", "clang")), "C++": ("CXX", ("c++", "g++"))}  # where Triton and PyTorch look
 
 
@@ -190,8 +193,32 @@ def find_small_shared_memory() -> Iterator[MachineFinding]:
 
 def read_free_bytes(folder: Path) -> float:
     """The free space for a folder, which need not exist. Infinite if its file system reports no size."""
+    if is_quota_used_up(folder):
+        return 0
     usage = shutil.disk_usage(_nearest_existing_folder(folder))
     return usage.free if usage.free or usage.total else float("inf")
+
+
+def is_quota_used_up(folder: Path) -> bool:
+    """Whether the user's quota rejects a small file in a folder, which need not exist.
+
+    No portable call reports how much of a quota is left.
+    """
+    try:
+        with tempfile.TemporaryFile(dir=_nearest_existing_folder(folder), prefix=".minrl-quota-") as file:
+            file.write(os.urandom(MIN_FREE_BYTES))  # zeros may take no space
+            file.flush()
+            os.fsync(file.fileno())  # NFS reports the error only now
+    except OSError as error:
+        return error.errno == errno.EDQUOT
+    return False
+
+
+def describe_free_space(folder: Path, free: float) -> str:
+    """A clause for messages. free: from `read_free_bytes`."""
+    if not free and is_quota_used_up(folder):
+        return f"your quota on the disk of {folder} is used up"
+    return f"the disk of {folder} has {format_bytes(free)} left"
 
 
 def is_same_disk(first: Path, second: Path) -> bool:

@@ -15,6 +15,7 @@ from typing import Any
 from minrl.core import keys, run_score
 from minrl.core.errors import ConfigError, DamagedError, did_you_mean
 from minrl.core.final_evaluation import Reevaluation
+from minrl.core.machine_check import MIN_FREE_BYTES, is_quota_used_up
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.run_score import Measure
 from minrl.core.values import format_axis_values
@@ -351,7 +352,7 @@ def _determine_state(record: TrialRecord, status: TrialStatus | None, steps: int
 
 def _derive_state_from_status(record: TrialRecord, status: TrialStatus | None, steps: int) -> TrialState:
     if status is None:  # also if the process was killed after creating the folder, before it wrote a status
-        return TrialState.failed if _is_on_full_disk(record) else TrialState.planned
+        return TrialState.failed if _find_lack_of_space(record) else TrialState.planned
     if status.state is LifecycleState.running:
         return TrialState.running if is_owner_alive(status, record.path) else TrialState.interrupted
     if has_more_steps(status, steps):
@@ -363,14 +364,17 @@ def _find_state_reason(record: TrialRecord, status: TrialStatus | None, state: T
     if state is TrialState.stopped and (status is None or status.state is not LifecycleState.stopped):
         return read_stop_request(record.path)
     if status is None:
-        return "the disk is full: free some space, and run the sweep again" if state is TrialState.failed else None
+        cause = _find_lack_of_space(record) if state is TrialState.failed else None
+        return cause and f"{cause}: free some space, and run the sweep again"
     return status.reason
 
 
-def _is_on_full_disk(record: TrialRecord) -> bool:
-    """Whether the trial has begun, and there is no room for its status."""
+def _find_lack_of_space(record: TrialRecord) -> str | None:
+    """Why a trial that has begun has no room for its status; None if it has room."""
     try:
         disk = shutil.disk_usage(record.path)
     except OSError:  # it has no folder yet
-        return False
-    return disk.free < 2**16 < disk.total
+        return None
+    if disk.free < MIN_FREE_BYTES < disk.total:
+        return "the disk is full"
+    return "your disk quota is used up" if is_quota_used_up(record.path.parent) else None

@@ -80,6 +80,15 @@ def test_a_trial_without_room_for_its_status_has_failed(
     assert "disk is full" in begun.reason
 
 
+def test_a_trial_over_the_quota_has_failed(trials: list[PlannedTrial], tmp_path: Path, monkeypatch) -> None:
+    read_ledger(tmp_path / "small")[0].path.mkdir()
+    assert read_ledger(tmp_path / "small")[0].state is TrialState.planned
+    monkeypatch.setattr("minrl.sweeps.planning.ledger.is_quota_used_up", lambda folder: True)
+    begun, waiting = read_ledger(tmp_path / "small")
+    assert (begun.state, waiting.state) == (TrialState.failed, TrialState.planned)
+    assert "quota is used up" in begun.reason
+
+
 def test_a_sweep_that_was_never_submitted_has_no_rows(tmp_path: Path) -> None:
     assert read_ledger(tmp_path / "nothing") == []
 
