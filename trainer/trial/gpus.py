@@ -26,6 +26,7 @@ from minrl.core.values import join_truncated
 from minrl.trainer.records.owner import is_command_running, is_process_alive
 
 VISIBLE_DEVICES_VARIABLE = "CUDA_VISIBLE_DEVICES"
+AMD_DEVICES_VARIABLE = "ROCR_VISIBLE_DEVICES"
 DEVICE_ORDER_VARIABLE = "CUDA_DEVICE_ORDER"
 RESERVED_VARIABLE = "MINRL_GPUS_RESERVED"  # set in a process whose GPUs are reserved, and so in those that it starts
 SHARE_VARIABLE = "MINRL_SHARE_GPUS"  # 1: the memory of other programs does not count
@@ -148,6 +149,12 @@ def show_only_gpus(devices: Sequence[str]) -> None:
     if VISIBLE_DEVICES_VARIABLE not in os.environ:  # the numbers are those of nvidia-smi, and CUDA counts by speed
         os.environ[DEVICE_ORDER_VARIABLE] = "PCI_BUS_ID"
     os.environ[VISIBLE_DEVICES_VARIABLE] = ",".join(devices)
+
+
+def remove_amd_device_list(variables: dict[str, str]) -> None:
+    """Removes ROCR_VISIBLE_DEVICES on a machine with NVIDIA GPUs. Slurm sets it there too, and verl rejects that."""
+    if AMD_DEVICES_VARIABLE in variables and read_gpus(GPU_QUERY_TIMEOUT_S):
+        del variables[AMD_DEVICES_VARIABLE]
 
 
 def use_reserved_gpus(holder: Path, devices: Sequence[str], folder: Path) -> bool:

@@ -26,6 +26,7 @@ from minrl.trainer.records.directory import PROGRAM_KEY, LifecycleState, TrialRe
 from minrl.trainer.records.reevaluation import read_final_metrics
 from minrl.trainer.records.repair import find_record_damage
 from minrl.trainer.records.tracking.store import MlflowTarget
+from tests.mock_gpus import MockGpus
 
 pytestmark = pytest.mark.long  # these tests start programs
 
@@ -478,3 +479,11 @@ sys.exit(first)
     assert [minrl_process(*asked, machine)[0] for machine in ("one", "other")] == [1, 0]
     [folder] = (tmp_path / "other" / "s").glob("a-seed0-*")
     assert [line.metrics[SCORE] for line in TrialRecord(folder).metric_lines()] == [0.1, 0.1, 0.9]
+
+
+@pytest.mark.parametrize(("used_mib", "seen"), [((0,), "None"), ((), "0")])
+def test_amds_device_list_is_removed_only_with_nvidia_gpus(tmp_path, monkeypatch, used_mib, seen):
+    MockGpus(tmp_path, monkeypatch).show(*used_mib)
+    monkeypatch.setenv("ROCR_VISIBLE_DEVICES", "0")
+    Sweep(tmp_path, "pathlib.Path('got').write_text(str(os.environ.get('ROCR_VISIBLE_DEVICES'))); log([1])").run()
+    assert (tmp_path / "got").read_text() == seen
