@@ -8,10 +8,11 @@ RUN apt-get update && apt-get install -y --no-install-recommends g++ wget && rm 
 # NVIDIA's container runtime adds the host's driver. The CUDA libraries come with PyTorch.
 ENV NVIDIA_DRIVER_CAPABILITIES=compute,utility
 
-# KubeRay runs `ray start` itself. With this file, Ray does not ask for cloud metadata. Without a URL, it sends no report.
-RUN echo "{}" > /root/ray_bootstrap_config.yaml
-ENV RAY_USAGE_STATS_ENABLED=0 RAY_USAGE_STATS_REPORT_URL=none
-
 WORKDIR /minrl
 COPY . .
 RUN pip install --no-cache-dir --constraint constraints-gpu.txt ".[gpu,data,cluster,s3]"
+
+# KubeRay runs `ray start` itself. With this file in the home folder, Ray does not ask for cloud metadata.
+# Without a URL, it sends no report. The container may run as any user, so all users get the same home folder.
+ENV HOME=/home/minrl RAY_USAGE_STATS_ENABLED=0 RAY_USAGE_STATS_REPORT_URL=none
+RUN install -d -m 1777 "$HOME" && echo "{}" > "$HOME/ray_bootstrap_config.yaml"

@@ -84,3 +84,9 @@ def test_the_entrypoint_is_a_valid_minrl_command(
 def test_the_image_installs_what_the_manifest_needs() -> None:
     text = (FOLDER / "Dockerfile").read_text()
     assert '--constraint constraints-gpu.txt ".[gpu,data,cluster,s3]"' in text
+
+
+def test_every_user_of_the_image_has_rays_opt_out() -> None:
+    text = (FOLDER / "Dockerfile").read_text()
+    assert "ENV HOME=/home/minrl " in text
+    assert 'install -d -m 1777 "$HOME" && echo "{}" > "$HOME/ray_bootstrap_config.yaml"' in text
