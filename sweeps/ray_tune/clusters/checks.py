@@ -164,9 +164,12 @@ def _check_cluster_capacity(nodes: Sequence[NodeResources], trials: Sequence[Pla
         if sum(_count_fitting_ranks(node, reserved.cpus, reserved.gpus) for node in nodes) < ranks:
             per_rank = f" for each of {ranks} ranks" if ranks > 1 else ""
             node_list = ", ".join(f"{node.address} (cpus: {node.cpus:g}, gpus: {node.gpus:g})" for node in nodes)
+            advice = "set resources in the sweep file"
+            if reserved.gpus and not any(node.gpus for node in nodes):
+                advice = "minrl does not wait for an autoscaler to add GPUs, so start the nodes for one trial first"
             raise ConfigError(
                 f"{trial.identity.run_name} reserves {{cpus: {reserved.cpus:g}, gpus: {reserved.gpus:g}}}{per_rank}, "
-                f"for which the cluster has no room; its nodes are {node_list}: set resources in the sweep file"
+                f"for which the cluster has no room; its nodes are {node_list}: {advice}"
             )
 
 

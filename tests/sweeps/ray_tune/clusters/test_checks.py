@@ -172,3 +172,10 @@ def test_a_rank_needs_one_node_that_has_all_of_its_resources(
             [NodeResources(f"10.0.0.{number}", *has) for number, has in enumerate(nodes)],
             expand_to_trials(spec, (0,), []),
         )
+
+
+@pytest.mark.parametrize(("gpus", "advice"), [(0, "does not wait for an autoscaler"), (1, "set resources")])
+def test_a_cluster_without_gpus_gets_its_own_advice(write_spec: Callable[..., Path], gpus: int, advice: str) -> None:
+    trials = expand_to_trials(load_spec(write_spec(resources={"cpus": 2, "gpus": 1})), (0,), [])
+    with pytest.raises(ConfigError, match=advice):
+        _check_cluster_capacity([NodeResources("10.0.0.1", 1, gpus)], trials)
