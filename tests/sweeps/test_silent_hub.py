@@ -1,5 +1,7 @@
 """A cached model trains although the Hub accepts connections and never answers."""
 
+import json
+import select
 import socket
 import subprocess
 import sys
@@ -23,6 +25,9 @@ def snapshot(tmp_path):
     build_model(shape, tokenizer, seed=0).save_pretrained(folder)
     (repository / "refs").mkdir()
     (repository / "refs" / "main").write_text(COMMIT)
+    (repository / "trees").mkdir()  # as after `hf download`
+    listing = {file.name: {"size": file.stat().st_size, "blob_id": COMMIT} for file in folder.iterdir()}
+    (repository / "trees" / f"{COMMIT}.json").write_text(json.dumps({"format_version": 1, "files": listing}))
     return folder
 
 
@@ -34,7 +39,9 @@ def train(snapshot, tmp_path, environment):
         with socket.create_server(("127.0.0.1", 0)) as hub:
             variables = {**environment, "HF_HUB_CACHE": str(tmp_path / "hub"), "HF_HUB_OFFLINE": "0", "no_proxy": "*"}
             variables |= {"HF_ENDPOINT": f"http://127.0.0.1:{hub.getsockname()[1]}", "HF_HUB_ETAG_TIMEOUT": "9999"}
-            return subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, timeout=300)
+            result = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, timeout=300)
+            result.has_asked_hub = bool(select.select([hub], [], [], 0)[0])
+            return result
 
     return run
 
@@ -45,7 +52,7 @@ def test_a_cached_model_trains(train, tmp_path, setting):
         pytest.importorskip("vllm")
     result = train(setting)
     assert result.returncode == 0, result.stderr
-    assert "from the cache" in result.stderr
+    assert not result.has_asked_hub
     assert list(tmp_path.glob("runs/single/*/policy/model.safetensors"))
 
 
@@ -54,3 +61,4 @@ def test_an_incomplete_copy_is_reported(train, snapshot):
     result = train()
     assert result.returncode == 2, result.stderr
     assert "incomplete" in result.stderr
+    assert result.has_asked_hub

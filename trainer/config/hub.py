@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Literal
 
 from minrl.core.errors import MissingError
+from minrl.core.files import read_json
 
 TIMEOUT_S = 5.0
 # Files that a model and its tokenizer load.
@@ -61,11 +62,51 @@ def why_not_on_hub(kind: Literal["models", "datasets"], name: str) -> str | None
 
 
 def must_load_from_cache(model: Path | str) -> bool:
-    """Whether this is the name of a cached model that the Hub does not offer now. Pass it as `local_files_only`.
+    """Whether this names a cached model that is complete, or that the Hub does not offer now.
 
-    Loaders otherwise ask the Hub for each file first, and some of these requests have no time limit.
+    Pass it as `local_files_only`. Loaders otherwise ask the Hub for each file first, and some of these requests have no
+    time limit.
     """
-    return not Path(model).is_dir() and is_in_hub_cache(str(model), "config.json") and _is_unavailable(str(model))
+    if Path(model).is_dir() or not is_in_hub_cache(str(model), "config.json"):
+        return False
+    _disable_hub_telemetry()
+    return _is_completely_cached(str(model)) or _is_unavailable(str(model))
+
+
+def _disable_hub_telemetry() -> None:
+    """For its telemetry, the client asks the Hub for a list of AI agents, even with `local_files_only`."""
+    from huggingface_hub import constants
+
+    constants.HF_HUB_DISABLE_TELEMETRY = True
+
+
+def _is_completely_cached(name: str) -> bool:
+    """Whether the cache has the weights, the tokenizer and their settings. False if that is not certain."""
+    folder = find_cached_model_folder(name)
+    if folder is None or not (folder / "tokenizer.json").is_file():
+        return False
+    index = folder / "model.safetensors.index.json"
+    try:
+        weight_files = set(read_json(index)["weight_map"].values()) if index.exists() else {"model.safetensors"}
+        has_template = "chat_template" in read_json(folder / "tokenizer_config.json")
+    except (OSError, ValueError, KeyError):  # the loader reports a corrupted file
+        return False
+    # If one of these files is missing, loaders continue without a message.
+    optional_files = ["generation_config.json", *([] if has_template else ["chat_template.jinja"])]
+    needed = [*weight_files, *(file for file in optional_files if _may_be_on_hub(folder, file))]
+    return all((folder / file).is_file() for file in needed)
+
+
+def _may_be_on_hub(snapshot: Path, file: str) -> bool:
+    """False if the cache shows that this revision has no such file.
+
+    The client notes each file that it has not found. Newer clients also keep the list of files of a download.
+    """
+    repository, commit = snapshot.parents[1], snapshot.name
+    try:
+        return file in read_json(repository / "trees" / f"{commit}.json")["files"]
+    except (OSError, ValueError, KeyError):
+        return not (repository / ".no_exist" / commit / file).exists()
 
 
 @cache
@@ -85,7 +126,7 @@ def download_model(name: str) -> Path:
     Raises `MissingError` with the cause and what to do.
     """
     folder = find_cached_model_folder(name)
-    if folder is not None and (folder / "model.safetensors").is_file():
+    if folder is not None and ((folder / "model.safetensors").is_file() or _is_completely_cached(name)):
         return folder
     reason = why_not_on_hub("models", name)
     if reason is not None:

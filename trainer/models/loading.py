@@ -125,7 +125,7 @@ def translate_loading_errors(path: Path | str) -> Iterator[None]:
             raise ConfigError(f"no model at {path}: {reason}") from error
         if isinstance(error, OSError) and must_load_from_cache(path):
             raise MissingError(
-                f"the cached copy of {path} is incomplete ({reason}): run the command again with access to the "
+                f"the cached copy of {path} is incomplete ({reason}): run `hf download {path}` with access to the "
                 "Hugging Face Hub"
             ) from error
         raise ConfigError(

@@ -6,11 +6,12 @@ import re
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
 import pytest
 from huggingface_hub import constants
 
-from minrl.trainer.config.hub import why_not_on_hub
+from minrl.trainer.config.hub import must_load_from_cache, why_not_on_hub
 
 ANSWERS = {  # owner: status and error code, as the Hub sends them
     "public": (200, ""),
@@ -69,3 +70,28 @@ def test_unreachable_hub_is_not_reported_as_a_missing_model(hub: ThreadingHTTPSe
     hub.shutdown()
     hub.server_close()
     assert "does not answer" in str(why_not_on_hub("models", "public/x"))
+
+
+CACHED_FILES = {
+    **dict.fromkeys(("config.json", "generation_config.json", "tokenizer.json", "tokenizer_config.json"), "{}"),
+    **dict.fromkeys(("chat_template.jinja", "1.safetensors", "2.safetensors"), ""),
+    "model.safetensors.index.json": '{"weight_map": {"a": "1.safetensors", "b": "2.safetensors"}}',
+}
+
+
+@pytest.mark.parametrize("missing", [None, *CACHED_FILES])
+def test_only_an_incomplete_copy_needs_the_hub(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, missing: str | None
+) -> None:
+    monkeypatch.setattr(constants, "HF_HUB_CACHE", str(tmp_path))
+    monkeypatch.setattr("minrl.trainer.config.hub._is_unavailable", lambda name: False)
+    repository = tmp_path / "models--lab--toy"
+    files = {f"snapshots/abc/{name}": text for name, text in CACHED_FILES.items() if name != missing}
+    for name, text in {**files, "refs/main": "abc"}.items():
+        (repository / name).parent.mkdir(parents=True, exist_ok=True)
+        (repository / name).write_text(text)
+    assert must_load_from_cache("lab/toy") == (missing is None)
+    if missing in ("chat_template.jinja", "generation_config.json"):  # the model may have no such file
+        (repository / ".no_exist" / "abc").mkdir(parents=True)
+        (repository / ".no_exist" / "abc" / missing).touch()
+        assert must_load_from_cache("lab/toy")
