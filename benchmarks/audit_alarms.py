@@ -14,10 +14,10 @@ from pathlib import Path
 
 from benchmarks.audited.releases import NEWEST, Settings, installed, recorded
 from benchmarks.audited.replay import largest_error
-from minrl.sweeps.studies.audit.expectation import ExpectedFormula
-from minrl.sweeps.studies.audit.experiment import derive_formula
-from minrl.sweeps.studies.audit.result import Audit
-from minrl.sweeps.studies.audit.run import audit_recording, run_audit
+from minrl.extras.audit.expectation import ExpectedFormula
+from minrl.extras.audit.experiment import derive_formula
+from minrl.extras.audit.result import Audit
+from minrl.extras.audit.run import audit_recording, run_audit
 from minrl.trainer.config.compose import compose
 
 DEFAULT_SETTINGS = (

@@ -13,9 +13,9 @@ from pathlib import Path
 import numpy as np
 
 from minrl.core.text_table import align_columns
-from minrl.sweeps.studies.explain import estimates
-from minrl.sweeps.studies.explain.run import GradientLab, build_explanation
-from minrl.sweeps.studies.explain.source import choose_baseline_variant, find_source_checkpoint, load_spec_to_explain
+from minrl.extras.explain import estimates
+from minrl.extras.explain.run import GradientLab, build_explanation
+from minrl.extras.explain.source import choose_baseline_variant, find_source_checkpoint, load_spec_to_explain
 
 POOL, BATCHES, TRIES = 64, 8, 200
 EVERY_WEIGHT, FEW_WEIGHTS = 10**9, 2**14

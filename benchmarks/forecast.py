@@ -34,12 +34,12 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.explanation import ENTROPY, LENGTH
 from minrl.core.text_table import align_columns
+from minrl.extras.explain import estimates
+from minrl.extras.explain.batches import BatchGradients, compute_score_function_slopes
+from minrl.extras.explain.run import GradientLab, choose_num_batches, choose_sketch_size
+from minrl.extras.explain.source import SourceCheckpoint
+from minrl.extras.explain.variants import SharedBatch, find_unsupported_reason, list_unobservable_differences
 from minrl.sweeps.planning.trials import format_override
-from minrl.sweeps.studies.explain import estimates
-from minrl.sweeps.studies.explain.batches import BatchGradients, compute_score_function_slopes
-from minrl.sweeps.studies.explain.run import GradientLab, choose_num_batches, choose_sketch_size
-from minrl.sweeps.studies.explain.source import SourceCheckpoint
-from minrl.sweeps.studies.explain.variants import SharedBatch, find_unsupported_reason, list_unobservable_differences
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose, flatten_config
 from minrl.trainer.config.machine import cpu_supports_bfloat16

@@ -79,7 +79,9 @@ def _read_git_commit() -> str:
 
     try:
         commit = git("rev-parse", "--short=10", "HEAD")
-        changed = git("status", "--porcelain", "--untracked-files=no", "--", "trainer", "sweeps", "analysis")
+        changed = git(
+            "status", "--porcelain", "--untracked-files=no", "--", "trainer", "sweeps", "analysis", "minrl/extras"
+        )
     except OSError:  # git is not installed
         commit, changed = "", ""
     return f"{commit or 'unknown'}{'+' if changed else ''}"

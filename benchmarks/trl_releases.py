@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from packaging.version import Version
 
 from benchmarks.audited.releases import PACKAGES, Settings, recorded
-from minrl.sweeps.studies.audit.checks import SOUND_DESCRIPTIONS
-from minrl.sweeps.studies.audit.result import Audit
-from minrl.sweeps.studies.audit.run import audit_recording
+from minrl.extras.audit.checks import SOUND_DESCRIPTIONS
+from minrl.extras.audit.result import Audit
+from minrl.extras.audit.run import audit_recording
 
 ISSUES_URL = "https://github.com/huggingface/trl/issues"
 

@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from minrl.api.study import Study
     from minrl.api.training import Evaluation, Trial, Tuning, evaluate, sweep, train, tune
     from minrl.core.errors import ConfigError, MachineError, TrialError
-    from minrl.sweeps.studies.audit.result import Audit
-    from minrl.sweeps.studies.rehearsal.results import Rehearsal
+    from minrl.extras.audit.result import Audit
+    from minrl.extras.rehearsal.results import Rehearsal
     from minrl.trainer.algorithm import AdvantageInputs, LossInputs, compares_responses, needs_greedy
     from minrl.trainer.rollout import Episode, Graded, PlayedTurn, Problem, ToolCall, ToolError, Verdict
     from minrl.trainer.step.interface import Step
@@ -86,9 +86,9 @@ __all__ = [
 _MODULES = {
     "api.opening": ("open_study", "import_runs"),
     "api.preparing": ("init", "prepare_data", "rehearse"),
-    "sweeps.studies.rehearsal.results": ("Rehearsal",),
+    "extras.rehearsal.results": ("Rehearsal",),
     "api.auditing": ("audit",),
-    "sweeps.studies.audit.result": ("Audit",),
+    "extras.audit.result": ("Audit",),
     "api.explaining": ("explain",),
     "analysis.runs.explanation": ("Explanation",),
     "api.study": ("Study",),

@@ -30,7 +30,7 @@ PRELOADED = [
     "minrl.trainer.trial.run",
     "minrl.sweeps.ray_tune.submission",
     "minrl.sweeps.ray_tune.tuner",
-    "tests.sweeps.studies.audit.forked",
+    "tests.extras.audit.forked",
     __name__,
     "tests.freeze_server",
 ]

@@ -16,7 +16,7 @@ import pytest
 from tests.conftest import CORE_PATHS, THOROUGH_RULES, is_listed_as_thorough
 
 ROOT = Path(__file__).parent.parent
-PACKAGES = ("minrl/core", "trainer", "analysis", "sweeps", "dashboards", "minrl/api", "minrl/cli")
+PACKAGES = ("minrl/core", "trainer", "analysis", "sweeps", "dashboards", "minrl/extras", "minrl/api", "minrl/cli")
 HEAVY = ("torch", "ray", "vllm", "transformers", "deepspeed", "mlflow", "pandas", "plotly", "numpy", "hydra")
 
 

@@ -18,7 +18,7 @@ OPTIONAL = [
     Requirement(each) for extra, all_ in PROJECT["optional-dependencies"].items() if extra != "dev" for each in all_
 ]
 
-FOLDERS = ("minrl/api", "minrl/cli", "minrl/core", "trainer", "analysis", "sweeps", "dashboards")
+FOLDERS = ("minrl/api", "minrl/cli", "minrl/core", "minrl/extras", "trainer", "analysis", "sweeps", "dashboards")
 OTHER_TRAINERS = ROOT / "sweeps" / "specs"  # their scripts run in the environments of TRL and verl
 IMPORT = re.compile(r"^ *(?:from (\w+)[\w.]* import |import (\w+)[\w.]*(?: as \w+)?(?:$|  #))", re.MULTILINE)
 PACKAGE_OF = {"google": "protobuf", "hydra": "hydra-core", "pynvml": "nvidia-ml-py", "yaml": "pyyaml"}

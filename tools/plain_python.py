@@ -12,7 +12,18 @@ from collections.abc import Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
-FOLDERS = ("minrl/api", "minrl/cli", "minrl/core", "trainer", "sweeps", "analysis", "dashboards", "benchmarks", "tools")
+FOLDERS = (
+    "minrl/api",
+    "minrl/cli",
+    "minrl/core",
+    "minrl/extras",
+    "trainer",
+    "sweeps",
+    "analysis",
+    "dashboards",
+    "benchmarks",
+    "tools",
+)
 FROZEN = ROOT / "sweeps" / "specs"  # the code of these files is part of the ids of trials
 _TRUTH_NAME = re.compile(r"_?(is|are|has|have|was|with|needs|may|can|does|uses)(_\w+)?")
 _TRUTH_CALLS = {"all", "any", "bool", "isinstance", "startswith", "endswith", "exists"}

@@ -13,8 +13,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from benchmarks.peer.environment import cache_dir
-from minrl.sweeps.studies.audit.recording import ProbeRecording, build_probe_recording, read_events
-from minrl.sweeps.studies.audit.running import PROBE_ENV_VARS, write_probe_files
+from minrl.extras.audit.recording import ProbeRecording, build_probe_recording, read_events
+from minrl.extras.audit.running import PROBE_ENV_VARS, write_probe_files
 
 _EARLY = ("transformers==4.49.0", "accelerate==1.4.0", "peft==0.14.0", "datasets==3.3.2")
 _MIDDLE = ("transformers==4.56.2", "accelerate==1.10.1", "peft==0.17.1", "datasets==4.1.1")

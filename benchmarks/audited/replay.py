@@ -8,8 +8,8 @@ from pathlib import Path
 
 import torch
 
-from minrl.sweeps.studies.audit.model import get_initial_weights, write_probe_model
-from minrl.sweeps.studies.audit.recording import ProbeRecording, RecordedResponse
+from minrl.extras.audit.model import get_initial_weights, write_probe_model
+from minrl.extras.audit.recording import ProbeRecording, RecordedResponse
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import TrialConfig

@@ -15,7 +15,7 @@ from minrl.core.former import print_note_once
 from minrl.core.installation import require_full_install
 
 if TYPE_CHECKING:
-    from minrl.sweeps.studies.audit.result import Audit
+    from minrl.extras.audit.result import Audit
 
 AUDIT_TIMEOUT_S = 300.0
 
@@ -47,7 +47,7 @@ def audit(
         >>> result = minrl.audit("python train.py", expect="grpo")  # doctest: +SKIP
     """
     require_full_install("minrl.audit", in_new_environment=True)
-    from minrl.sweeps.studies.audit import run  # only here, because it brings PyTorch
+    from minrl.extras.audit import run  # only here, because it brings PyTorch
 
     try:
         argv = shlex.split(command) if isinstance(command, str) else [os.fspath(word) for word in command]

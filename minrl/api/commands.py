@@ -238,7 +238,7 @@ def print_trials_for_claims(file: str, request: ClaimsRequest) -> None:
     if request.runs.reading != ReadOptions():
         raise ConfigError("--check reads no runs: leave out the options for reading runs")
     # Imported here, because it takes a second.
-    from minrl.sweeps.studies.claims.required_trials import print_required_trials
+    from minrl.extras.claims.required_trials import print_required_trials
 
     print_required_trials(file, request.runs.names, request.runs.runs_dir, open_console())
 

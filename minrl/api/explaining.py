@@ -74,7 +74,7 @@ def explain(
 
 def explain_with_progress(sweep: str, runs_dir: Path, *options: Any) -> Explanation:
     """`explain` in this process, with its progress. options: the other fields of `Request`."""
-    from minrl.sweeps.studies.explain import run  # only here, because it brings PyTorch
+    from minrl.extras.explain import run  # only here, because it brings PyTorch
 
     start_time = printed = time.monotonic()
     with progress_bar("comparing updates") as report:

@@ -23,7 +23,7 @@ from minrl.core.installation import require_full_install
 from minrl.core.nonfatal import protect_output
 from minrl.core.starter_files import FOLDERS
 from minrl.core.terminal import open_console
-from minrl.sweeps.studies.rehearsal.results import Rehearsal
+from minrl.extras.rehearsal.results import Rehearsal
 
 
 @protect_output()

@@ -19,6 +19,7 @@ from minrl.core.former import print_note_once
 from minrl.core.seeds import parse_seeds
 from minrl.core.terminal import escape_unprintable, open_console
 from minrl.core.values import pluralize
+from minrl.extras.rehearsal.results import Rehearsal
 from minrl.sweeps.file.changes import (
     ALL_TRIALS,
     NO_CHANGES,
@@ -56,7 +57,6 @@ from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.running.submitting import list_plan_changes
 from minrl.sweeps.running.sweep_checks import check_machine
 from minrl.sweeps.storage.objects import ObjectStorage
-from minrl.sweeps.studies.rehearsal.results import Rehearsal
 from minrl.trainer.records.tracking.store import choose_store_for_training
 
 
@@ -120,7 +120,7 @@ class SweepRequest:
         submission = replace(self._apply_options(spec, runs_dir, selection), added_seeds=added_seeds)
         if self.confirm is None:
             return submission
-        from minrl.sweeps.studies.claims.confirming import plan_confirmation_sweep  # only here, because it needs pandas
+        from minrl.extras.claims.confirming import plan_confirmation_sweep  # only here, because it needs pandas
 
         if self.until_decided is not None:
             raise ConfigError("--confirm tests new seeds once: leave out --until-decided")
@@ -198,7 +198,7 @@ class SweepRequest:
 
     def _load_sweep_spec(self, runs_dir: Path) -> SweepSpec:
         if self.confirm is not None and (self.file.endswith(".zip") or ".zip:" in self.file):
-            from minrl.sweeps.studies.claims.confirming import read_spec_from_archive  # as above
+            from minrl.extras.claims.confirming import read_spec_from_archive  # as above
 
             return read_spec_from_archive(self.file, runs_dir)
         spec = load_spec(find_sweep_file(self.file))
@@ -254,7 +254,7 @@ def _run_submission(request: SweepRequest, submission: Submission) -> tuple[str,
     from minrl.sweeps.ray_tune.submission import submit_sweep  # only here, because a dry run does not need it
 
     if request.until_decided is not None:
-        from minrl.sweeps.studies.claims.deciding import submit_until_decided  # only here, because it needs pandas
+        from minrl.extras.claims.deciding import submit_until_decided  # only here, because it needs pandas
 
         claim_ids = parse_seeds(request.until_decided)
         with _ignore_later_edits(submission):
@@ -317,7 +317,7 @@ def _select_planned_trials(submission: Submission, variants: Sequence[str], seed
 
 def run_rehearsal(request: SweepRequest) -> Rehearsal:
     """Rehearses the sweep on this machine, and prints what it finds."""
-    from minrl.sweeps.studies.rehearsal.run import rehearse_sweep  # only here, because other commands do not need it
+    from minrl.extras.rehearsal.run import rehearse_sweep  # only here, because other commands do not need it
 
     for option in ("machine", "address"):
         if getattr(request, option) is not None:
@@ -335,7 +335,7 @@ def build_tuning_submission(
     request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | None, seeds: str
 ) -> Submission:
     """The sweep with which a tuning starts or resumes. over: by default three learning rates."""
-    from minrl.sweeps.studies.tuning.search import DEFAULT_LR_GRID, build_initial_grid, build_tuning_sweep  # as above
+    from minrl.extras.tuning.search import DEFAULT_LR_GRID, build_initial_grid, build_tuning_sweep  # as above
 
     _reject_sweep_name(request, "minrl tune")
     submission = request.build_submission()
@@ -345,8 +345,8 @@ def build_tuning_submission(
 
 def run_tuning(request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | None, seeds: str) -> tuple[str, Path, int]:
     """Searches the best settings. Returns the name of the search's sweep, the tuned sweep file, and the exit code."""
-    from minrl.sweeps.studies.tuning.file import choose_tuned_file_path  # as above
-    from minrl.sweeps.studies.tuning.search import DEFAULT_LR_GRID, build_initial_grid, build_tuning_sweep, tune_sweep
+    from minrl.extras.tuning.file import choose_tuned_file_path  # as above
+    from minrl.extras.tuning.search import DEFAULT_LR_GRID, build_initial_grid, build_tuning_sweep, tune_sweep
 
     _reject_sweep_name(request, "minrl tune")
     submission, tuning_seeds = request.build_submission(), parse_seeds(seeds)

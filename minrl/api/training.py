@@ -253,7 +253,7 @@ def tune(
     """
     require_full_install("minrl.tune")
     from minrl.api.sweeping import SweepRequest  # only here, because they take a second
-    from minrl.sweeps.studies.tuning.grid import parse_tuning_values
+    from minrl.extras.tuning.grid import parse_tuning_values
 
     folder, uri = resolve_runs_dir(runs_dir), resolve_tracking_uri(tracking_uri)
     grid = {

@@ -163,9 +163,9 @@ def _print_local_time_and_cost(
 
 def _print_power_analysis(trials: Sequence[PlannedTrial], submission: Submission, console: Console) -> None:
     """Prints what the seeds can show. With similar runs, it adds how many seeds would decide the sweep's claims."""
+    from minrl.extras.claims.power import describe_seeds_needed
     from minrl.sweeps.planning.power.noise import find_similar_runs  # only here, because pandas is slow to import
     from minrl.sweeps.planning.power.summary import print_power_analysis
-    from minrl.sweeps.studies.claims.power import describe_seeds_needed
 
     spec = submission.spec
     source = print_power_analysis(spec, trials, find_similar_runs(spec, submission.runs_dir, submission.uri), console)

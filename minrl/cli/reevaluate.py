@@ -58,9 +58,9 @@ def reevaluate_command(
     from minrl.core.terminal import open_console
     from minrl.sweeps.planning.ledger import read_ledger, require_sweep
     from minrl.sweeps.planning.trial_code import TrialCodeFinder
+    from minrl.sweeps.reevaluation import reevaluate_sweep
     from minrl.sweeps.running.repair.syncing import sync_to_mlflow
     from minrl.sweeps.storage.objects import ObjectStorage
-    from minrl.sweeps.studies.reevaluation import reevaluate_sweep
     from minrl.trainer.evaluation.settings import list_modules_in_overrides
     from minrl.trainer.evaluation.size import EvaluationSize
     from minrl.trainer.records.directory import TrialRecord

@@ -45,7 +45,7 @@ def tune_command(
     from minrl.api.sweeping import SweepRequest, build_tuning_submission, run_tuning
     from minrl.cli.dry_run import print_sweep_plan
     from minrl.core.terminal import open_console
-    from minrl.sweeps.studies.tuning.grid import parse_tuning_values
+    from minrl.extras.tuning.grid import parse_tuning_values
 
     request = SweepRequest(file=file, may_ask=True, **options_to_kwargs(scheduling, location, consent))
     values = parse_tuning_values(over) if over else None

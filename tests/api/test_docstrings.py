@@ -20,8 +20,8 @@ import pytest
 import minrl
 from minrl.api import explaining, preparing, stepping, training
 from minrl.api.training import as_overrides
+from tests.extras.rehearsal.test_rehearsal import in_this_process  # noqa: F401  # a fixture
 from tests.in_process import _restored
-from tests.sweeps.studies.rehearsal.test_rehearsal import in_this_process  # noqa: F401  # a fixture
 from tests.trainer.conftest import TINY
 
 PAGE = (Path(__file__).parents[2] / "docs" / "reference" / "python_names.md").read_text()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib.util
 import json
+import pickle
 import subprocess
 import sys
 from pathlib import Path
@@ -70,6 +71,8 @@ for name in json.load(open({str(EARLIER)!r})):
         "from minrl.api import reading",
         "from minrl.trainer.tasks import load_task, order; from minrl.trainer.record import identity",
         "from minrl.sweeps.reuse import archived_trials, archives, recorded, sharing",
+        "from minrl.sweeps.studies import reevaluation, tuning",
+        "import minrl.sweeps.studies.tuning.grid; minrl.sweeps.studies.tuning.grid.__name__",
     ],
 )
 def test_a_former_name_can_be_the_first_import(tmp_path, environment, script) -> None:
@@ -121,6 +124,16 @@ def test_every_former_name_in_the_table_gives_an_object() -> None:
             continue
         module = importlib.import_module(f"minrl.{name}")
         assert [alias for alias in aliases if not hasattr(module, alias)] == [], name
+
+
+def test_the_extras_keep_their_paths_in_sweeps() -> None:
+    folder = Path(moved.__file__).parents[1] / "extras"
+    paths = (file.relative_to(folder).with_suffix("").parts for file in folder.glob("*/*.py"))
+    names = [".".join(parts).removesuffix(".__init__") for parts in paths]
+    assert "audit.result" in names
+    for name, current in {"reevaluation": "sweeps.reevaluation", **{name: f"extras.{name}" for name in names}}.items():
+        assert importlib.import_module(f"minrl.sweeps.studies.{name}") is importlib.import_module(f"minrl.{current}")
+    assert pickle.loads(b"cminrl.sweeps.studies.audit.result\nAudit\n.") is sys.modules["minrl"].Audit
 
 
 def test_settings_name_built_in_code_by_either_name() -> None:

@@ -70,7 +70,9 @@ def test_the_bar_of_a_download_is_redrawn(capsys: pytest.CaptureFixture[str]) ->
 def test_only_the_escaping_console_can_write_colours() -> None:
     """Another console, or a console's file, would let the colours in a text through."""
     files = [
-        file for package in ("analysis", "dashboards", "sweeps", "trainer") for file in (ROOT / package).rglob("*.py")
+        file
+        for package in ("analysis", "dashboards", "minrl/extras", "sweeps", "trainer")
+        for file in (ROOT / package).rglob("*.py")
     ]
     found = [file.name for file in files if re.search(r"(?<!\w)Console\(|console\.file|rich\.print", file.read_text())]
     assert files

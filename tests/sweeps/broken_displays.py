@@ -15,7 +15,7 @@ PACKAGES = (
     "trainer.trial.forecast",
     "trainer.trial.display",
 )
-MODULES = ("sweeps.studies.rehearsal.display", "sweeps.studies.rehearsal.totals")
+MODULES = ("extras.rehearsal.display", "extras.rehearsal.totals")
 # These catch the errors of the others.
 GUARDS = (
     "choose_gpu_reservations",

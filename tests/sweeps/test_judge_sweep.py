@@ -10,8 +10,8 @@ import pytest
 
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.reevaluation import read_all_metric_lines
+from tests.extras.rehearsal.test_rehearsal import in_this_process  # noqa: F401
 from tests.small_model import write_model, write_rows
-from tests.sweeps.studies.rehearsal.test_rehearsal import in_this_process  # noqa: F401
 
 REWARD = """
 import json

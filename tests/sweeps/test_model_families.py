@@ -6,9 +6,9 @@ The manual's table of families comes from `tests.model_families.FAMILIES`.
 import pytest
 
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
+from tests.extras.rehearsal.test_rehearsal import in_this_process  # noqa: F401
 from tests.model_families import FAMILIES, load_as_user, load_declared_class, logprob_gap, write_family
 from tests.small_model import small_settings, sums, write_rows
-from tests.sweeps.studies.rehearsal.test_rehearsal import in_this_process  # noqa: F401
 
 pytestmark = pytest.mark.long
 # A random model solves nothing, and equal rewards would give no gradient.

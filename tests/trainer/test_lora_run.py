@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from minrl.core import keys
-from minrl.sweeps.studies.explain.source import SourceCheckpoint, load_source_policy
+from minrl.extras.explain.source import SourceCheckpoint, load_source_policy
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.records.checksums import find_checksum_mismatches
 from minrl.trainer.records.directory import TrialRecord

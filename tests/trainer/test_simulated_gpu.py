@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 import torch
 
-from minrl.sweeps.studies.rehearsal.plan import _has_vllm_for_cpus
+from minrl.extras.rehearsal.plan import _has_vllm_for_cpus
 from tests.simulated_gpu import discard_tensors, read_events, simulate_in_rehearsals
 from tests.trainer.gpu_rehearsal import check_lora_with_sleeping_vllm, check_zero2_in_bfloat16, rehearse_scale
 

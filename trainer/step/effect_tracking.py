@@ -13,7 +13,7 @@ from os.path import basename
 from types import FrameType
 from typing import NamedTuple
 
-_MINRL_PACKAGES = ("minrl.trainer.", "minrl.api.", "minrl.sweeps.studies.explain.")
+_MINRL_PACKAGES = ("minrl.trainer.", "minrl.api.", "minrl.extras.explain.")
 STEPS_BEFORE_WARNING = 10  # steps after which an action is reported that might still have an effect with other samples
 
 

@@ -14,7 +14,7 @@ from minrl.analysis.measures.cost import SeedCost
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.power import sample_size_for_estimated_sd
 from minrl.analysis.statistics.variance_components import VarianceComponents
-from minrl.sweeps.studies.claims.power import plan_seeds_for_new_study
+from minrl.extras.claims.power import plan_seeds_for_new_study
 from tests.analysis.conftest import SCORE
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ def runs(planted: Planted, monkeypatch: pytest.MonkeyPatch) -> Runs:
 
     monkeypatch.setattr(WidthAnalyzer, "decompose", of)
     monkeypatch.setattr(
-        "minrl.sweeps.studies.claims.power.estimate_seed_cost",
+        "minrl.extras.claims.power.estimate_seed_cost",
         lambda _: SeedCost(training=100, response=1, problems=96),
     )
     return planted({"grpo": {}, "mine": {SCORE: 0.005}}, range(6), noise=0.02)

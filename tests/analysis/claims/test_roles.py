@@ -15,8 +15,8 @@ from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.publication.verdicts.terminal import render_verdict_overview
 from minrl.analysis.runs import Runs
 from minrl.core.errors import ConfigError
+from minrl.extras.claims.deciding import list_compared_variants
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
-from minrl.sweeps.studies.claims.deciding import list_compared_variants
 from tests.analysis.simulated_sweeps import simulate_built_in_sweep, simulate_sweep
 
 STATEMENTS = find_claims_file("paper_small")

@@ -59,7 +59,7 @@ class Project(Study):
         super().__init__(folder / "project", monkeypatch)
         self.environment |= {"XDG_CACHE_HOME": str(folder / "cache"), "PYTHONDONTWRITEBYTECODE": "1"}
         self.has_custom_trainer, self.has_git = has_custom_trainer, has_git
-        monkeypatch.setattr("minrl.sweeps.studies.reevaluation._run_evaluation_jobs", self._reevaluate_jobs)
+        monkeypatch.setattr("minrl.sweeps.reevaluation._run_evaluation_jobs", self._reevaluate_jobs)
         self.name, self.variants = "week", ["a", "b"]
         self.task = {"task.params.train_problems": 64, "task.params.heldout_problems": 32}
         self.main = MAIN[has_custom_trainer]

@@ -33,7 +33,7 @@ def study(tmp_path, monkeypatch):
                 study.grades.append(import_custom_object("task.reward", "marks:grade", "function")(""))
         return 0
 
-    monkeypatch.setattr("minrl.sweeps.studies.reevaluation._run_evaluation_jobs", grade_once)
+    monkeypatch.setattr("minrl.sweeps.reevaluation._run_evaluation_jobs", grade_once)
     study.between_steps = record_task_code
     study.submit()
     return study

@@ -22,12 +22,12 @@ from minrl.core.guessed_verdicts import GUESSED_WARNING
 from minrl.core.run_score import ACCURACY, MEAN_SCORE, choose_measure
 from minrl.dashboards.documents import build_document
 from minrl.dashboards.documents.session import DashboardSession
+from minrl.extras.tuning.search import compute_mean_accuracies
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.progress.imported import build_archive_trial_rows
 from minrl.sweeps.progress.mlflow_summary import build_mlflow_summary
 from minrl.sweeps.progress.table import build_sweep_summary_table
 from minrl.sweeps.running.ending import compare_sweep_variants
-from minrl.sweeps.studies.tuning.search import compute_mean_accuracies
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
 from minrl.trainer.records.plan import PLAN_FILE

@@ -9,7 +9,7 @@ import pytest
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.sweeps.studies.explain.variants import find_differing_episode_rules
+from minrl.extras.explain.variants import find_differing_episode_rules
 from minrl.trainer.config.compose import compose
 from minrl.trainer.evaluation import policy_sampler
 from minrl.trainer.evaluation.base_model import BaseModelEvaluation

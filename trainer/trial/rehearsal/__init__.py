@@ -1,4 +1,4 @@
-"""Takes one trial through everything that can fail late. `sweeps.studies.rehearsal` plans this, and reports it.
+"""Takes one trial through everything that can fail late. `extras.rehearsal` plans this, and reports it.
 
 `stages.py` is the place to start reading.
 """

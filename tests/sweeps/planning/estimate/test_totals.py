@@ -5,10 +5,10 @@ import re
 import pytest
 from rich.console import Console
 
+from minrl.extras.rehearsal.display import print_totals
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.estimate.totals import forecast_sweep_totals, mark_base_evaluations
 from minrl.sweeps.planning.trials import expand_to_trials
-from minrl.sweeps.studies.rehearsal.display import print_totals
 
 RANGE = r"[\d,.]+ to [\d,.]+ GPU-hours \([\d,.]+ expected\)"
 

@@ -10,7 +10,7 @@ import pytest
 import torch
 
 import minrl
-from minrl.sweeps.studies.explain.variants import SharedBatch
+from minrl.extras.explain.variants import SharedBatch
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.rewards.grading import grade_rollouts

@@ -1,0 +1,46 @@
+"""The order of a search: a trunk or teacher is tuned before the variants that use it, and then held fixed."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+
+from minrl.extras.tuning.grid import TuningCell, TuningGrid, find_best_cell
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.trials import expand_to_trials, list_inherited_axes
+from minrl.trainer.config.schema import find_trunk_references
+
+Parents = Mapping[str, list[str]]  # the variants that one names, each with the tuned settings that both must share
+
+
+def find_parent_variants(search: SweepSpec, runs_dir: Path) -> dict[str, Parents]:
+    """Finds the trunks and teachers of each variant of a tuning sweep. Raises `ConfigError` for invalid trials."""
+    parents: dict[str, Parents] = {}
+    for trial in expand_to_trials(search, search.seeds[:1], missing=[], runs_dir=runs_dir):
+        labels = [label for label, _ in find_trunk_references(trial.config).values()]
+        parents[trial.identity.variant] = {
+            label: list_inherited_axes(trial.config, label, search.axes) for label in labels
+        }
+    return parents
+
+
+def build_next_tuning_stage(
+    search: SweepSpec, parents: Mapping[str, Parents], chosen: Mapping[str, TuningCell]
+) -> SweepSpec:
+    """The tuning sweep with only those variants whose parents have `chosen` values."""
+    variants = {
+        label: overrides for label, overrides in search.variants.items() if parents[label].keys() <= chosen.keys()
+    }
+    held = {label: dict(zip(search.axes, cell, strict=True)) for label, cell in chosen.items()}
+    return replace(search, variants=variants, held=held)
+
+
+def find_best_cell_given_parents(
+    parents: Parents, chosen: Mapping[str, TuningCell], means: Mapping[TuningCell, float], grid: TuningGrid
+) -> TuningCell:
+    """A variant's best grid cell among those that agree with the `chosen` cells of its parents."""
+    for label, shared in parents.items():
+        for index in map(list(grid).index, shared):
+            means = {cell: mean for cell, mean in means.items() if cell[index] == chosen[label][index]}
+    return find_best_cell(means, grid)

@@ -1,1 +1,0 @@
-"""Studies that are built on sweeps: claims, tuning, explanations, rehearsals and new evaluations."""

@@ -1,0 +1,65 @@
+"""Two methods that are equal at their own best learning rates, and differ at a shared one. Nothing is trained."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import pytest
+
+from minrl.analysis.compare.comparisons import PairedDifference, compare_variants
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.pool import pool_sweeps
+from minrl.core.errors import ConfigError
+from minrl.extras.tuning.grid import build_tuning_grid, find_best_cell, widen_grid
+from minrl.extras.tuning.search import compute_mean_accuracies
+from tests.analysis.conftest import SCORE, Planted
+
+LR = "optim.lr_scale"
+BEST_AT = {"bold": 9.0, "careful": 1.0}
+
+
+def accuracy_lost(variant: str, lr_scale: float) -> float:
+    """0.05 for each factor of 3 between the learning rate and the variant's best one."""
+    return -0.05 * abs(math.log(lr_scale / BEST_AT[variant], 3))
+
+
+def runs_at(lr_scales: Mapping[str, float], seeds: Sequence[int], **config: Any) -> Runs:
+    added = {variant: {SCORE: accuracy_lost(variant, lr_scale)} for variant, lr_scale in lr_scales.items()}
+    return Planted()(added, seeds, **config)
+
+
+def tuning_runs(values: Sequence[Any]) -> Runs:
+    config = {"evaluation.tuning": True}
+    return pool_sweeps(
+        [runs_at(dict.fromkeys(BEST_AT, value), (1000, 1001), axes={LR: value}, **config) for value in values]
+    )
+
+
+def difference_at(lr_scales: Mapping[str, float]) -> PairedDifference:
+    return compare_variants([runs_at(lr_scales, range(10))], "bold", "careful")
+
+
+def test_equal_methods_differ_at_a_shared_learning_rate_and_not_when_each_is_tuned() -> None:
+    shared = difference_at({"bold": 1.0, "careful": 1.0})
+    assert shared.high < -0.09  # the planted difference is -0.1
+
+    grid = build_tuning_grid({LR: [0.333, 1.0, 3.0]}, {})
+    while True:
+        means = compute_mean_accuracies(tuning_runs(grid[LR].tried), grid)
+        chosen = {variant: find_best_cell(means[variant], grid) for variant in BEST_AT}
+        if (wider := widen_grid(grid, list(chosen.values()))) == grid:
+            break
+        grid = wider
+    assert grid[LR].tried == (0.333, 1.0, 3.0, 9.0, 27.0)
+    assert chosen == {"bold": (9.0,), "careful": (1.0,)}
+
+    tuned = difference_at({variant: float(str(value)) for variant, (value,) in chosen.items()})
+    assert tuned.low < 0 < tuned.high
+    assert abs(tuned.effect) < 0.005
+
+
+def test_runs_that_have_chosen_a_setting_do_not_test_it() -> None:
+    with pytest.raises(ConfigError, match="the runs of planted have chosen settings, so they cannot test them"):
+        compare_variants([tuning_runs([1.0, 3.0])], "bold", "careful")
