@@ -60,11 +60,11 @@ def test_on_a_cluster_gpu_memory_comes_from_the_accelerator_type(write_spec: Wri
 
 
 def test_the_driver_gives_the_memory_of_the_smallest_gpu(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    answers = {"24564\n81559\n": 24564 / 1024, "": None, "[N/A]\n": None}
+    answers = {("24564", "81559"): 24564 / 1024, (): None, ("[N/A]",): None}
     for answer, memory in answers.items():
 
         class Answered:
-            stdout = answer
+            stdout = "".join(f"{index}, GPU-{index}, {total}, 0, NVIDIA\n" for index, total in enumerate(answer))
 
         monkeypatch.setattr("subprocess.run", lambda *_, **__: Answered)
         assert read_gpu_memory_gib() == memory
