@@ -6,6 +6,7 @@ runs on Python 3.7. `trainer.trial.machine_needs` chooses the checks for trials.
 
 from __future__ import annotations
 
+import errno
 import os
 import re
 import shlex
@@ -13,6 +14,7 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+import tempfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -27,6 +29,7 @@ MIN_DRIVERS = {12: 525, 13: 580}  # by CUDA's major version
 LOCKED_CUDA = 13  # of PyTorch and vLLM in constraints-gpu.txt
 SHARED_MEMORY = Path("/dev/shm")
 MIN_SHARED_BYTES = GIB // 2  # Docker's default of 64 MiB often fails, and the usual advice of 1 GiB must pass
+MIN_FREE_BYTES = 2**16  # with less, a disk or a quota counts as full
 COMPILERS = {"C": ("CC", ("gcc", "clang")), "C++": ("CXX", ("c++", "g++"))}  # where Triton and PyTorch look
 
 
@@ -67,7 +70,7 @@ class GpuReading(NamedTuple):
         return name == self.number or (name.startswith("GPU-") and self.uuid.startswith(name))
 
 
-def query_gpus(field: str, timeout_s: float = TIMEOUT_S) -> list[str]:
+def _run_gpu_query(field: str, timeout_s: float = TIMEOUT_S) -> list[str]:
     """The value of a field of nvidia-smi for each GPU; empty if nvidia-smi is missing or gives no answer."""
     command = ["nvidia-smi", f"--query-gpu={field}", "--format=csv,noheader,nounits"]
     try:
@@ -81,7 +84,7 @@ def query_gpus(field: str, timeout_s: float = TIMEOUT_S) -> list[str]:
 
 def read_gpus(timeout_s: float = TIMEOUT_S) -> list[GpuReading]:
     """The GPUs that nvidia-smi lists, whatever CUDA_VISIBLE_DEVICES hides."""
-    lines = query_gpus("index,uuid,memory.total,memory.used,name", timeout_s)
+    lines = _run_gpu_query("index,uuid,memory.total,memory.used,name", timeout_s)
     rows = ([cell.strip() for cell in line.split(",", 4)] for line in lines)
     return [
         GpuReading(row[0], row[1] if row[1].startswith("GPU-") else row[0], _to_int(row[2]), _to_int(row[3]), row[4])
@@ -97,13 +100,13 @@ def _to_int(cell: str) -> int | None:
 
 def read_gpu_memory_gib(timeout_s: float = TIMEOUT_S) -> float | None:
     """The memory of the smallest GPU; None if unknown. PyTorch would use GPU memory to find it out."""
-    sizes = query_gpus("memory.total", timeout_s)
-    return min(map(int, sizes)) / 1024 if sizes and all(map(str.isdigit, sizes)) else None
+    smallest_mib = min((gpu.total_mib or 0 for gpu in read_gpus(timeout_s)), default=0)
+    return smallest_mib / 1024 if smallest_mib else None
 
 
 def read_driver_version() -> str | None:
     """The version of NVIDIA's driver, such as ``580.65.06``; None without one."""
-    text = DRIVER_FILE.read_text() if os.access(DRIVER_FILE, os.R_OK) else " ".join(query_gpus("driver_version"))
+    text = DRIVER_FILE.read_text() if os.access(DRIVER_FILE, os.R_OK) else " ".join(_run_gpu_query("driver_version"))
     version = re.search(r"\d{3,}(\.\d+)+", text)
     return version[0] if version else None
 
@@ -190,8 +193,32 @@ def find_small_shared_memory() -> Iterator[MachineFinding]:
 
 def read_free_bytes(folder: Path) -> float:
     """The free space for a folder, which need not exist. Infinite if its file system reports no size."""
+    if is_quota_used_up(folder):
+        return 0
     usage = shutil.disk_usage(_nearest_existing_folder(folder))
     return usage.free if usage.free or usage.total else float("inf")
+
+
+def is_quota_used_up(folder: Path) -> bool:
+    """Whether the user's quota rejects a small file in a folder, which need not exist.
+
+    No portable call reports how much of a quota is left.
+    """
+    try:
+        with tempfile.TemporaryFile(dir=_nearest_existing_folder(folder), prefix=".minrl-quota-") as file:
+            file.write(os.urandom(MIN_FREE_BYTES))  # zeros may take no space
+            file.flush()
+            os.fsync(file.fileno())  # NFS reports the error only now
+    except OSError as error:
+        return error.errno == errno.EDQUOT
+    return False
+
+
+def describe_free_space(folder: Path, free: float) -> str:
+    """A clause for messages. free: from `read_free_bytes`."""
+    if not free and is_quota_used_up(folder):
+        return f"your quota on the disk of {folder} is used up"
+    return f"the disk of {folder} has {format_bytes(free)} left"
 
 
 def is_same_disk(first: Path, second: Path) -> bool:

@@ -89,7 +89,7 @@ class Submission:
     notify: a web address or a command (`sweeps.progress.notifications`).
     storage: shared by the nodes of a cluster or the workers, if they do not share the runs folder.
     reuse: archives whose finished trials are not trained again.
-    confirms: set if the sweep is a confirmation (`sweeps.studies.claims.confirming`).
+    confirms: set if the sweep is a confirmation (`extras.claims.confirming`).
     resumes: set if the user has named the sweep instead of its file. The trials are then those of this record.
     trusts_resumed: whether this user has submitted that record, so that its code needs no permission.
     follows: this process submits nothing. It starts from `resumes`, and runs the newest submission.
