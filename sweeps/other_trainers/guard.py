@@ -6,7 +6,9 @@ Standard input controls it. A line sends SIGTERM to all processes, which may the
 that, they are killed at once. If it closes without a line, the parent is gone: they get SIGTERM and `ORPHAN_GRACE_S`.
 
 A signal to the inner process counts like a line, because Slurm and systemd send theirs to all processes. The exit
-code is then that of SIGTERM, also if the trainer has saved and ended with 0.
+code is then that of SIGTERM, also if the trainer has saved and ended with 0. If SIGTERM has reached all processes,
+the guard sends no second one, which would interrupt the saving. The command ignores SIGUSR1, the warning of Slurm's
+time limit, and gets SIGTERM instead.
 
 The file LOCK is locked while any of these processes runs, so that the next attempt of a trial waits for this one.
 
@@ -32,6 +34,7 @@ from pathlib import Path
 ORPHAN_GRACE_S = 30.0  # time to write a checkpoint if the parent is gone
 LEFTOVER_GRACE_S = 5.0  # time for processes that are left when the command has ended
 POLL_S = 0.05
+WITNESS_WAIT_S = 0.25
 _SET_CHILD_SUBREAPER = 36
 _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
 # These end when their input does. Without them, a trainer would die of a broken pipe while it saves its checkpoint.
@@ -58,12 +61,13 @@ def main(command: str, lock: str | None = None, temporary: str | None = None, *t
     if lock is not None and not _acquire_lock(lock):
         return 128 + signal.SIGTERM
     _adopt_orphans()
+    witness = _start_witness()
     if inner_pid := os.fork():
         code = _to_shell_exit_code(os.waitpid(inner_pid, 0)[1])
     else:
         os.setsid()
         _adopt_orphans()
-        code = _supervise_command(command)
+        code = _supervise_command(command, witness)
     _kill_descendants()
     if temporary is not None:
         shutil.rmtree(temporary, ignore_errors=True)
@@ -91,6 +95,31 @@ def _adopt_orphans() -> None:
     ctypes.CDLL(None).prctl(_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
+def _start_witness() -> int | None:
+    """Starts an idle process, which shows whether SIGTERM has gone to all processes. It ends with the guard.
+
+    Returns a pipe that becomes readable when it has ended, or None if there is no `cat`.
+    """
+    its_input, _kept_open = os.pipe()
+    pipe, its_output = os.pipe()
+    actions = [(os.POSIX_SPAWN_DUP2, its_input, 0), (os.POSIX_SPAWN_DUP2, its_output, 1)]
+    try:
+        os.posix_spawnp("cat", ["cat"], os.environ, file_actions=actions, setsigmask=(), setsigdef=[signal.SIGTERM])
+    except OSError:
+        return None
+    finally:
+        os.close(its_input)
+        os.close(its_output)
+    return pipe
+
+
+def _has_sigterm_reached_all(signals: list[int], witness: int | None) -> bool:
+    """Waits a moment for the witness, because a scheduler signals one process after another."""
+    if witness is None or signal.SIGTERM not in signals:
+        return False
+    return bool(select.select([witness], [], [], WITNESS_WAIT_S)[0])
+
+
 def _start_shell(command: str) -> int:
     """Starts it in a new session, and returns its process id. In conda's Python, `posix_spawn` cannot do that."""
     arguments = build_shell_argv(command)
@@ -102,6 +131,7 @@ def _start_shell(command: str) -> int:
         # Blocked and ignored signals are inherited, and Ray's workers have both.
         for number in (*_STOP_SIGNALS, signal.SIGQUIT, signal.SIGPIPE, signal.SIGXFSZ):
             signal.signal(number, signal.SIG_DFL)
+        signal.signal(signal.SIGUSR1, signal.SIG_IGN)  # not blocked, because dash unblocks all signals
         signal.pthread_sigmask(signal.SIG_SETMASK, ())
         os.execv(arguments[0], arguments)
     except OSError as error:
@@ -110,7 +140,7 @@ def _start_shell(command: str) -> int:
         os._exit(127)
 
 
-def _supervise_command(command: str) -> int:
+def _supervise_command(command: str, witness: int | None) -> int:
     """Runs the command until all of its processes have ended, or their time is over. Returns the shell's exit code."""
     signal.pthread_sigmask(signal.SIG_BLOCK, _STOP_SIGNALS)  # otherwise the shell would ignore one that comes early
     shell_pid = _start_shell(command)
@@ -139,7 +169,8 @@ def _supervise_command(command: str) -> int:
                 orphan_deadline = time.monotonic() + (0 if has_line else ORPHAN_GRACE_S)
         if not is_signalled and (signals or has_line or not inputs or code is not None):
             is_signalled = True
-            _terminate_descendants()
+            if not _has_sigterm_reached_all(signals, witness):
+                _terminate_descendants()
     if signals:
         return 128 + signal.SIGTERM
     if code is None:

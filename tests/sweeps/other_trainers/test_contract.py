@@ -184,6 +184,34 @@ def test_a_signal_to_all_processes_is_no_end_of_the_training(tmp_path, command):
     assert (tmp_path / "saved").exists()
 
 
+SLOW_SAVING = """
+def save(*_):
+    with open("signals", "a") as file:
+        file.write("TERM ")
+    subprocess.run(["sh", "-c", "sleep 0.5; touch saved"])
+    sys.exit(0)
+signal.signal(signal.SIGTERM, save)
+pathlib.Path("pid").write_text(str(os.getpid()))
+pathlib.Path("up").touch()
+time.sleep(60)
+"""
+
+
+@pytest.mark.parametrize(
+    ("number", "receivers"),
+    [(signal.SIGUSR1, "all"), (signal.SIGTERM, "all"), (signal.SIGTERM, "guards"), (None, "none")],
+)
+def test_a_trainer_gets_one_sigterm_whoever_the_scheduler_signals(tmp_path, number, receivers):
+    running = Sweep(tmp_path, SLOW_SAVING, f"{TRAIN}; true").until("up")
+    trainer = psutil.Process(int((tmp_path / "pid").read_text()))
+    own = psutil.Process().children(recursive=True)
+    guards = [each for each in trainer.parents() if each in own and guard.__file__ in each.cmdline()]
+    for process in {"all": [guards[-1], *guards[-1].children(recursive=True)], "guards": guards, "none": []}[receivers]:
+        process.send_signal(number)
+    running.close()
+    assert ((tmp_path / "signals").read_text(), (tmp_path / "saved").exists()) == ("TERM ", True)
+
+
 def test_a_process_that_ignores_the_signal_is_killed_after_the_grace(tmp_path):
     Sweep(tmp_path, SAVING.replace("0.5", "60"), grace="0.3 s").until("up").close()
     assert (is_gone(tmp_path / "pid"), (tmp_path / "saved").exists()) == (True, False)
