@@ -174,6 +174,12 @@ def checked_here(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(GraderProcessPool, "run_requests", ask)
 
 
+@pytest.fixture(autouse=True)
+def without_signal_delay(monkeypatch: pytest.MonkeyPatch) -> None:
+    """pytest has child processes, so each step with custom code in this process would wait for a signal."""
+    monkeypatch.setattr("minrl.trainer.custom_code.stop_signals.SIGNAL_DELAY_S", 0.0)
+
+
 def pytest_runtest_setup() -> None:
     """Lets the processes of a test receive signals, whatever the shell or an earlier test has ignored or blocked.
 

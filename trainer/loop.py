@@ -14,6 +14,8 @@ from minrl.core.former import print_note_once
 from minrl.trainer.algorithm.custom_functions import load_step_function
 from minrl.trainer.config.choices import Rejected
 from minrl.trainer.custom_code.loading import add_location_to_errors
+from minrl.trainer.custom_code.stop_signals import confirm_custom_results, track_custom_results
+from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.step.checked_step import CheckedStep
 from minrl.trainer.step.collect import RolloutCollector, get_refresh_interval
@@ -51,6 +53,7 @@ def train_step(
         default_step(Step(components, tracker))
     else:
         _run_custom_step(components, tracker)
+    confirm_custom_results()
     timer = tracker.collector.timer
     timer.seconds["method"] = max(0.0, time.perf_counter() - start - timer.total)  # all that no other phase has counted
     if after is not None:
@@ -109,7 +112,8 @@ def end_step(tracker: StepTracker, progress: TrialProgress) -> dict[str, float]:
 
 def _run_custom_step(components: TrialComponents, tracker: StepTracker) -> None:
     function = load_step_function(components.config.algorithm)
-    with add_location_to_errors(function.given, passing=SyncError):
+    is_custom = "algorithm.step" in dict(list_custom_code_settings(components.config))  # it may calculate rewards
+    with track_custom_results(is_custom), add_location_to_errors(function.given, passing=SyncError):
         returned = function(CheckedStep(components, tracker))
     if returned is not None and not tracker.planned_updates:
         raise ConfigError(f"{function.given} returned a {type(returned).__name__}, and must call step.update itself")

@@ -13,8 +13,8 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
 from types import FrameType
 
 # Windows has only the first. Commands on results import this module there, but do not handle these signals.
@@ -96,14 +96,19 @@ def _send_sigint() -> None:
         os.kill(os.getpid(), signal.SIGINT)
 
 
-@contextmanager
-def block_scheduler_signals() -> Iterator[None]:
+def block_scheduler_signals() -> AbstractContextManager[None]:
     """Processes that are started in the block, and their children, never receive a scheduler's stop signals.
 
     This process receives them only after the block, so keep it short. The protected processes end by themselves or by
     SIGKILL.
     """
-    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, SCHEDULER_SIGNALS)
+    return block_signals(SCHEDULER_SIGNALS)
+
+
+@contextmanager
+def block_signals(numbers: Iterable[int]) -> Iterator[None]:
+    """`block_scheduler_signals` for any signals."""
+    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
     try:
         yield
     finally:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import stat
+import time
 from collections.abc import Callable, Generator, Mapping
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
@@ -24,6 +25,7 @@ from minrl.trainer.config import ResourcesConfig, TrialConfig, needs_base_traini
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.config.trunks import NO_FORKS, ForkPlan, list_trunks_recursively
 from minrl.trainer.custom_code.loading import set_code_search_folder
+from minrl.trainer.custom_code.stop_signals import StopSignalInterrupt
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.trainer.records.input_hashes import MODULE_PREFIX, check_inputs_unchanged
@@ -42,6 +44,7 @@ log = logging.getLogger(__name__)
 
 ERROR_KEY = "failed"  # key of a trial's last result, with its error in one line
 REQUEUE_KEY = "later"  # key of the last result of a trial that must continue in a new process
+STOP_REQUEST_WAIT_S = 10.0  # after a signal to all processes, the runner's request to stop arrives within this time
 
 
 @dataclass(frozen=True)
@@ -198,6 +201,10 @@ class TrialRunner:
         except StopIteration:
             self.close()
             return {"done": True}
+        except StopSignalInterrupt as reason:
+            log.warning("%s", reason, exc_info=reason.__context__)
+            self._close_after_signal()
+            return {"done": True}
         except NewProcessError as reason:
             log.info("%s", reason)
             self.close()
@@ -217,6 +224,15 @@ class TrialRunner:
         # Problems with storage are not the trial's fault, so this may raise, and the trial restarts elsewhere.
         self._storage.save_progress()
         return {}  # the driver reads the trial's own status; Tune would store every metric
+
+    def _close_after_signal(self) -> None:
+        """Raises `RankDiedError` unless the runner stops, too. The trial must then resume in a new process."""
+        self.close()
+        deadline = time.monotonic() + STOP_REQUEST_WAIT_S
+        while not self._storage.should_stop():
+            if time.monotonic() > deadline:
+                raise RankDiedError("its process received a stop signal, but the sweep did not")
+            time.sleep(0.1)
 
     def _note_status(self, status: TrialStatus) -> None:
         """A custom trainer's first status has the step of earlier attempts. The built-in one's follows a step."""

@@ -23,9 +23,11 @@ from minrl.sweeps.planning.code import run_from_copy
 from minrl.sweeps.planning.trials import PlannedTrial, collect_base_model_configs
 from minrl.trainer.config import TrialConfig, is_pretrained
 from minrl.trainer.custom_code.loading import set_code_search_folder
+from minrl.trainer.custom_code.stop_signals import StopSignalInterrupt, record_stop_signal
 from minrl.trainer.trial.gpus import show_only_gpus
 
 POLL_S = 0.2
+DRIVER_STOP_WAIT_S = 10.0  # after a signal to all processes, the driver ends the training within this time
 
 
 class BaseModelJob(NamedTuple):
@@ -157,7 +159,7 @@ def _receive_progress(receiver: Connection) -> float | str | None:
 def _train_base_model(job: BaseModelJob, bases_dir: Path, sender: Connection) -> None:
     """Trains a base model. Sends the share of completed steps repeatedly, then None, or an error message."""
     for signal_number in STOP_SIGNALS:  # the driver receives them too, and then ends this process
-        signal.signal(signal_number, signal.SIG_IGN)
+        signal.signal(signal_number, record_stop_signal)
     if job.devices:
         show_only_gpus(job.devices)
     if job.code_folder is not None:
@@ -172,5 +174,8 @@ def _train_base_model(job: BaseModelJob, bases_dir: Path, sender: Connection) ->
         sender.send(None)
     except ConfigError as error:
         sender.send(str(error))
+    except StopSignalInterrupt as reason:
+        time.sleep(DRIVER_STOP_WAIT_S)  # if the driver stops, too, this is no failure
+        sender.send(f"{reason}: run the same command again")
     except BrokenPipeError:  # the driver was killed, so nothing waits for this base model
         return

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from minrl.core.seeds import derive_seed
 from minrl.trainer.config import RolloutConfig, TrialConfig
 from minrl.trainer.config.sampling import MIN_PROBLEMS_PER_CALL, problems_per_sampler_call
+from minrl.trainer.custom_code.stop_signals import confirm_custom_results
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.evaluation.evaluated_model import EvaluatedModel
 from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
@@ -87,6 +88,7 @@ def sample_and_grade_problems(
             report_progress("checking")
             groups = grade_rollouts(task, sampled, config.task, TrainerState.at_end(config), rules.tokenizer)
             graded.update(zip(rows, groups, strict=True))
+        confirm_custom_results()
         report_progress("done")
     return [graded[row] for row in range(len(problems))]
 

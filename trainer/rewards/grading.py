@@ -19,6 +19,7 @@ from minrl.trainer.custom_code.concurrent_calls import (
 from minrl.trainer.custom_code.loading import format_error_location, make_custom_code_error
 from minrl.trainer.custom_code.open_episodes import closing_episodes
 from minrl.trainer.custom_code.return_values import is_finite_number, to_float_or_nan, truncate_for_message
+from minrl.trainer.custom_code.stop_signals import has_custom_grading, raise_after_stop_signal, track_custom_results
 from minrl.trainer.custom_code.task_loading import is_verify_concurrent
 from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER, BatchVerifier, GradingTask, Task, has_parameter
 from minrl.trainer.custom_code.thread_checks import report_alarms_in_threads
@@ -51,12 +52,19 @@ def grade_rollouts(
 
     An error in the task ends the trial, because an error is not a wrong answer. Raises `ConfigError` if the task
     raises, exits, or returns anything but a `Verdict` (if it grades: a `Graded` that matches its threshold). Raises
-    `ServiceError` if a service does not answer.
+    `ServiceError` if a service does not answer. Call `confirm_custom_results` before you use the grades.
     """
     config = config or TaskConfig()
     state = state or TrainerState()
     all_rollouts = [rollout for rollouts in sampled for rollout in rollouts]
-    with closing_episodes([rollout.episode for rollout in all_rollouts]), report_alarms_in_threads():
+    is_custom = has_custom_grading(task, config)
+    with (
+        track_custom_results(is_custom),
+        closing_episodes([rollout.episode for rollout in all_rollouts]),
+        report_alarms_in_threads(),
+    ):
+        if is_custom:
+            raise_after_stop_signal()  # a call might wait for a dead pool or server
         if config.reward is None:
             return _build_groups(sampled, _grade_with_task(task, all_rollouts, config), isinstance(task, GradingTask))
         grades = grade_with_reward_functions(task, all_rollouts, config, state, tokenizer)

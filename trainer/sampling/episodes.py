@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from minrl.core.seeds import derive_seed
 from minrl.trainer.config.sampling import SamplingOptions
+from minrl.trainer.custom_code.stop_signals import track_custom_results
 from minrl.trainer.models.prompt_lengths import encode_prompts_within_limit
 from minrl.trainer.rollout import Continuation, Problem, Rollout
 from minrl.trainer.sampling import TrainingSampler, keep_sampler_awake
@@ -51,7 +52,11 @@ class EpisodeSampler:
         prompts = encode_prompts_within_limit(self.rules.tokenizer, self.rules.length_limits, problems)
         groups = [self._make_group(problem, prompt, n, seed) for problem, prompt in zip(problems, prompts, strict=True)]
         contexts = [context for group in groups for context in group]
-        with start_episodes(self.rules, contexts), keep_sampler_awake(self.sampler):
+        with (
+            track_custom_results(self.rules.is_custom),
+            start_episodes(self.rules, contexts),
+            keep_sampler_awake(self.sampler),
+        ):
             if not any(context.episode.turns or context.episode.observation for context in contexts):
                 self._sample_turn(list(enumerate(groups)), seed, sampling)
             turn_number = 1

@@ -26,6 +26,7 @@ from minrl.trainer.algorithm.zero_variance import add_zero_variance_advantages
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Baseline
 from minrl.trainer.config.sampling import SamplingOptions
+from minrl.trainer.custom_code.stop_signals import confirm_custom_results
 from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.rollout import Problem, Rollout, Scores
 from minrl.trainer.sampling.multi_turn.given_responses import attach_to_problems
@@ -381,6 +382,7 @@ class Step:
     def _run_updates(
         self, groups: Sequence[Any], algorithm: AlgorithmConfig, num_updates: int, lr_scale: float
     ) -> dict[str, float]:
+        confirm_custom_results()  # before any weight changes, so that the previous step can still be saved
         config, tracker = self._config, self._tracker
         default_updates = config.trainer.updates_per_step
         shuffle_seed = tracker.next_seed("shuffle") if config.trainer.shuffle_responses else None

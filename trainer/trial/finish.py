@@ -25,6 +25,7 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.evaluation import count_greedy_responses
 from minrl.trainer.config.sampling import problems_per_sampler_call, with_greedy_evaluation
 from minrl.trainer.custom_code.isolation import seed_global_rngs
+from minrl.trainer.custom_code.stop_signals import confirm_custom_results
 from minrl.trainer.data.heldout_sample import list_eval_problems, select_fixed_sample
 from minrl.trainer.evaluation.base_model import BASE_MODEL_SEED
 from minrl.trainer.evaluation.final import (
@@ -174,6 +175,7 @@ def _sample_and_grade(
         sampled = sampler.sample(problems[start : start + batch_size], size.k, seed)
         graded = components.grade_rollouts(sampled, components.config.trainer.steps)
         groups += map(_drop_texts_and_tokens, graded)
+    confirm_custom_results()
     return groups, time.perf_counter() - started_at
 
 

@@ -11,6 +11,7 @@ from minrl.core.seeds import derive_seed
 from minrl.trainer.algorithm.advantage import depends_on_verdicts
 from minrl.trainer.config.reward_choice import describe_trained_reward
 from minrl.trainer.custom_code.isolation import seed_global_rngs
+from minrl.trainer.custom_code.stop_signals import confirm_custom_results
 from minrl.trainer.evaluation.during_training import (
     build_evaluation_sample_rows,
     evaluate_heldout,
@@ -53,6 +54,7 @@ def evaluate_policy(trial: RunningTrial, step: int) -> dict[str, float]:
             trial.tokenizer,
             on_report,
         )
+    confirm_custom_results()
     rollouts = [rollout for group in result.scored for rollout in group.rollouts]
     # Also after the last update. The first call sets the floor.
     check_sampler_sync(rollouts, result.scores, trial.progress, components.dtype)

@@ -7,12 +7,14 @@ trial, which keeps its last checkpoint.
 A trunk is the common beginning of several trials. It runs through this loop once, with the same default callbacks.
 
 A trial is a generator, so that its caller can stop it between two steps. Closing it writes a checkpoint. If the process
-is killed, the next call repeats the steps since the last checkpoint, bit for bit on a CPU.
+is killed, the next call repeats the steps since the last checkpoint, bit for bit on a CPU. A stop signal drops
+the step or evaluation whose custom code it may have disturbed (`trainer.custom_code.stop_signals`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -20,6 +22,7 @@ from minrl.core.errors import DivergedError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.trunks import NO_FORKS, ForkPlan
 from minrl.trainer.custom_code.isolation import seed_global_rngs
+from minrl.trainer.custom_code.stop_signals import StopSignalInterrupt
 from minrl.trainer.engines.distributed.launch import RankLauncher
 from minrl.trainer.loop import train_step
 from minrl.trainer.records.directory import (
@@ -121,6 +124,19 @@ def _train(trial: RunningTrial, callbacks: Sequence[TrialCallback]) -> Iterator[
     yield finish_trunk(trial) if trial.is_trunk else finish_trial(trial)
 
 
+def _take_step(trial: RunningTrial, step: int) -> dict[str, float]:
+    """Returns the step's metrics. If a stop signal drops the step, the previous one is saved."""
+    seed_global_rngs(trial.config, "step", step)
+    update_average = partial(trial.average.add, step, trial.components.engine)
+    previous = replace(trial.progress)
+    try:
+        return train_step(step, trial.components, trial.progress, partial(trial.report_phase, step), update_average)
+    except StopSignalInterrupt:
+        if trial.config.algorithm.step is None and previous.step:  # a step function may have changed weights or state
+            trial.saver.save_checkpoint(previous)
+        raise
+
+
 def _step_and_evaluate(trial: RunningTrial, step: int) -> dict[str, float]:
     """Returns the step's metrics, and sets `trial.early_stop`. Step 0 only evaluates the base model."""
     config = trial.config
@@ -128,9 +144,7 @@ def _step_and_evaluate(trial: RunningTrial, step: int) -> dict[str, float]:
         metrics = evaluate_policy(trial, 0)
         check_stop_rules_not_yet_met(0, metrics, config.trainer)
         return metrics
-    seed_global_rngs(config, "step", step)
-    update_average = partial(trial.average.add, step, trial.components.engine)
-    metrics = train_step(step, trial.components, trial.progress, partial(trial.report_phase, step), update_average)
+    metrics = _take_step(trial, step)
     check_stop_rules_not_yet_met(step, metrics, config.trainer)
     is_evaluation_due = step == config.trainer.steps or step % config.evaluation.every == 0
     if is_evaluation_due:

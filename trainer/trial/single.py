@@ -26,6 +26,7 @@ from minrl.trainer.config.setting_warnings import list_setting_warnings
 from minrl.trainer.config.trunks import embed_trunk_configs, list_trunks_recursively
 from minrl.trainer.config.unused_settings import UNUSED_BY_TRAIN, find_unused_settings, warn_unused_overrides
 from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
+from minrl.trainer.custom_code.stop_signals import forget_stop_signal, record_stop_signal
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.records.base_model import find_recorded_base_id
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord, TrialStatus
@@ -165,7 +166,7 @@ def _train_with_progress(
     with open_base_training_display(open_console()) as on_step:
         ensure_base_model(config, runs_dir / ".bases", on_step, base)
     write_trial_source(record.path, TrialSource(get_user_name(), "minrl train", *read_repository_state(Path.cwd())), {})
-    stop = StopSignalHandler()
+    stop = StopSignalHandler(record_stop_signal)
     stop.install()
     warned: set[str] = set()
     with open_trial_display(open_console()) as show:
@@ -203,6 +204,7 @@ def _train_with_progress(
             return stop.exit_code or 0
         finally:
             stop.restore()
+            forget_stop_signal()
     if status.state.final:
         _print_summary(status, record, runs_dir)
         return 0

@@ -15,6 +15,7 @@ from typing import Self
 
 from minrl.core.signals import STOP_SIGNALS
 from minrl.sweeps.running.job import ERROR_KEY, TrialJob, TrialRunner
+from minrl.trainer.custom_code.stop_signals import record_stop_signal
 
 PROCESS_DIED_MESSAGE = "its process died: it crashed or was killed, perhaps out of memory"
 STEPPED_MESSAGE = "stepped"
@@ -108,7 +109,7 @@ def _serve_jobs(pipe: Connection) -> None:
     """Trains what the worker sends. Signals to stop are for the worker, which then writes to its stop file."""
     os.setsid()  # away from the terminal's Ctrl-C, which would also end the processes that are started here
     for signal_number in STOP_SIGNALS:
-        signal.signal(signal_number, lambda *_: None)  # not SIG_IGN, which a custom trainer would inherit
+        signal.signal(signal_number, record_stop_signal)  # not SIG_IGN, which a custom trainer would inherit
     signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
     threading.Thread(target=_exit_when_worker_dies, daemon=True).start()
     while True:

@@ -20,7 +20,7 @@ from types import TracebackType
 from typing import Self
 
 from minrl.core.errors import ConfigError
-from minrl.core.signals import block_scheduler_signals
+from minrl.core.signals import STOP_SIGNALS, block_signals
 
 WAIT_FACTOR = 20  # wall-clock time over processor time after which a process counts as stuck
 START_LIMIT_S = 120.0  # seconds; a process imports SymPy, which takes long on a busy machine with a cold disk
@@ -111,7 +111,7 @@ class _GraderProcess:
         # -P keeps the script's folder out of the search path, where its modules would hide other packages. The process
         # gets its own session, because Ctrl-C asks the trial to end after the current step, which still needs answers
         # checked.
-        with block_scheduler_signals():  # also a scheduler's signal to all processes must not lose an answer
+        with block_signals(STOP_SIGNALS):  # also a scheduler's signal to all processes must not lose an answer
             self._process = subprocess.Popen(
                 [sys.executable, "-P", str(worker.script), str(time_limit_s), str(memory_limit)],
                 stdin=subprocess.PIPE,

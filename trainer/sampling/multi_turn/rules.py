@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from minrl.trainer.config import TrialConfig
+from minrl.trainer.custom_code.stop_signals import has_custom_grading
 from minrl.trainer.custom_code.tools import is_multi_turn_task
 from minrl.trainer.models.build import load_hf_config, load_tokenizer
 from minrl.trainer.models.eos_tokens import (
@@ -48,6 +49,7 @@ class EpisodeRules:
         self._warn = warn
         self.max_turns = config.task.max_turns
         self.max_response_length = config.rollout.max_response_length
+        self.is_custom = has_custom_grading(task, config.task)
         self.has_turns = is_multi_turn_task(task, config.task)
         self.stops = get_stop_strings(task, config.task)
         self.replies = EnvironmentRunner(task, config.task, self._report_warning)

@@ -21,6 +21,7 @@ from minrl.core.seeds import derive_seed
 from minrl.trainer.config import EngineConfig, SftRecipe, TrialConfig, needs_base_training
 from minrl.trainer.config.choices import Attention
 from minrl.trainer.config.device import pick_device
+from minrl.trainer.custom_code.stop_signals import confirm_custom_results
 from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask, SupervisedTask, Task
 from minrl.trainer.data.heldout_sample import select_validation_problems
@@ -203,6 +204,7 @@ def build_base_model_report(
     sampler = EpisodeSampler(_build_report_sampler(model, tokenizer, config), EpisodeRules(config, task, folder))
     sampled = sampler.sample(problems, REPORT_GROUP_SIZE, derive_seed(config.model.base_seed, "report"))
     groups = grade_rollouts(task, sampled, replace(config.task, reward=None))  # all rewards share a base model
+    confirm_custom_results()
     by_difficulty: dict[str, list[Group]] = {}
     for group in groups:
         by_difficulty.setdefault(group.problem.difficulty, []).append(group)
