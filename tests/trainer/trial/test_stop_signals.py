@@ -123,7 +123,7 @@ def assert_resumes_undisturbed(
     [
         ((), ("train_step", 1), 1),
         (("task.reward=custom:strict_reward",), ("train_step", 1), 1),
-        (("algorithm.rejected=resample", "algorithm.keep_all_wrong=false"), ("train_step", 1), 1),
+        (("algorithm=dapo",), ("train_step", 1), 1),
         ((), ("evaluate_policy", 1), None),
         ((), ("save_and_evaluate_policies", 3), 3),
         (("task.reward=custom:strict_reward",), ("_evaluate_greedy", 3), 3),
