@@ -30,6 +30,12 @@ SETTINGS = ["algorithm=grpo", "task.reward=in_shell:reward", "trainer.steps=3", 
 TWO_RANKS = ["engine.backend=deepspeed", "engine.ranks=2"]
 
 
+def wait_until_paused(folder: Path, process: Started) -> None:
+    while not (folder / "paused").exists():
+        assert process.poll() is None, process.communicate()[0]
+        time.sleep(0.05)
+
+
 @pytest.mark.parametrize(
     ("command", "number", "more"),
     [
@@ -55,9 +61,7 @@ def test_a_killed_subprocess_gives_no_reward(
     settings = [*second_long, *SETTINGS, *more]
     arguments = settings if command == "train" else [str(write_spec(overrides=settings, variants={"a": []}))]
     process = start(command, *arguments, "--offline")
-    while not (tmp_path / "paused").exists():
-        assert process.poll() is None, process.communicate()[0]
-        time.sleep(0.05)
+    wait_until_paused(tmp_path, process)
     first = psutil.Process(process.pid)
     for each in [*reversed(first.children(recursive=True)), first]:  # the reward's child dies first
         with suppress(psutil.NoSuchProcess):
@@ -77,3 +81,26 @@ def test_a_killed_subprocess_gives_no_reward(
     undisturbed = TrialRecord(tmp_path / "undisturbed" / record.path.relative_to(trained_here))
     assert read_results(record) == read_results(undisturbed)
     assert any(value for key, value in record.metric_lines()[3].metrics.items() if key.startswith("reward/"))
+
+
+@pytest.mark.thorough
+def test_a_signal_to_the_trial_alone_restarts_it_in_a_new_process(
+    tmp_path: Path,
+    runs_dir: Path,
+    second_long: list[str],
+    write_spec: Callable[..., Path],
+    start: Callable[..., Started],
+) -> None:
+    (tmp_path / "in_shell.py").write_text(REWARD)
+    (tmp_path / "pause").touch()
+    process = start("work", str(write_spec(overrides=[*second_long, *SETTINGS], variants={"a": []})), "--offline")
+    wait_until_paused(tmp_path, process)
+    (tmp_path / "pause").unlink()
+    [record] = (TrialRecord(file.parent) for file in runs_dir.glob("*/*/metrics.jsonl"))
+    trial = psutil.Process(record.status().pid)
+    for each in [*trial.children(recursive=True), trial]:
+        each.terminate()
+    printed, _ = process.communicate(timeout=120)
+    assert (process.returncode, "received a stop signal" in printed) == (0, True), printed
+    assert record.status().state is LifecycleState.done
+    assert record.status().pid != trial.pid

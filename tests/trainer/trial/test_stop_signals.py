@@ -11,6 +11,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -20,8 +21,10 @@ from minrl.core import keys
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code import stop_signals
 from minrl.trainer.custom_code.stop_signals import StopSignalInterrupt, forget_stop_signal, record_stop_signal
+from minrl.trainer.evaluation.size import final_evaluation_size
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
 from minrl.trainer.records.reevaluation import read_all_metric_lines
+from minrl.trainer.trial.reevaluate import reevaluate_trial
 from tests.trainer.trial.test_run import run
 
 Compose = Callable[..., TrialConfig]
@@ -151,6 +154,17 @@ def test_a_disturbed_evaluation_of_the_base_model_is_not_shared(
     with pytest.raises(StopSignalInterrupt):
         run(tiny_config(*REWARD, "evaluation.final_k=3"), tmp_path / "trial", bases_dir)
     assert set(bases_dir.glob("answers/final-*/metrics.json")) == shared_before
+
+
+def test_a_disturbed_evaluation_of_a_saved_policy_is_not_written(
+    tiny_config: Compose, tmp_path: Path, bases_dir: Path, server: Server
+) -> None:
+    record = run(tiny_config(*REWARD), tmp_path / "trial", bases_dir)
+    before = read_results(record)
+    server.is_due = lambda: True
+    with pytest.raises(StopSignalInterrupt):
+        reevaluate_trial(record.path, replace(final_evaluation_size(record.config()), k=3), tmp_path, ["custom"])
+    assert read_results(record) == before
 
 
 def test_the_child_may_die_before_the_trial_is_signalled(
