@@ -40,7 +40,7 @@ def wait_until_paused(folder: Path, process: Started) -> None:
     ("command", "number", "more"),
     [
         ("work", signal.SIGUSR1, []),
-        ("train", signal.SIGINT, []),
+        pytest.param("train", signal.SIGINT, [], marks=pytest.mark.thorough),
         pytest.param("sweep", signal.SIGTERM, [], marks=pytest.mark.thorough),
         pytest.param("train", signal.SIGTERM, TWO_RANKS, marks=pytest.mark.thorough),
     ],
