@@ -23,12 +23,12 @@ from minrl.sweeps.planning.trials import PlannedTrial, read_plan
 from minrl.sweeps.progress.conclusion import mark_failed_if_error
 from minrl.sweeps.progress.logs import SweepLog
 from minrl.sweeps.ray_tune.scheduling import JobSchedule
-from minrl.sweeps.ray_tune.starting import check_nodes_and_storage, handle_stop, start_ray_and_mlflow
+from minrl.sweeps.ray_tune.starting import check_nodes_and_storage, handle_stop, start_ray_and_check_mlflow
 from minrl.sweeps.running.activity import leave_to_runners
 from minrl.sweeps.running.display import announce_start, open_sweep_log, show_progress
-from minrl.sweeps.running.driver_mirror import follow_into_mlflow, keep_sweep_run_current
+from minrl.sweeps.running.driver_mirror import copy_trials_to_mlflow, update_mlflow_sweep_run
 from minrl.sweeps.running.ending import finish_sweep
-from minrl.sweeps.running.following import end_needless_job, hand_over_to_queued_jobs
+from minrl.sweeps.running.following import end_needless_job, mark_if_slurm_has_jobs
 from minrl.sweeps.running.locks import lock_sweep, take_turn, wait_for_sweep_lock
 from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.running.queue import JobQueue
@@ -47,7 +47,7 @@ def submit_sweep(submission: Submission, console: Console) -> int:
 
     Raises `ConfigError` before anything is written if something is wrong with the sweep, the machine or the store.
     """
-    submission = hand_over_to_queued_jobs(submission, console)
+    submission = mark_if_slurm_has_jobs(submission, console)
     previous = read_plan(submission.sweep_dir)
     trials = plan_and_check(submission, console)
     check_nodes_and_storage(submission, trials, console)
@@ -57,13 +57,15 @@ def submit_sweep(submission: Submission, console: Console) -> int:
     plan = print_plan(submission, trials, previous, console)
 
     with handle_stop(submission, console) as stop:
-        with start_ray_and_mlflow(submission, trials, shared, stop, console), ExitStack() as driver_lock:
+        # Ray starts before the record, so that nothing is written if it fails. A running sweep gets no second Ray.
+        with start_ray_and_check_mlflow(submission, trials, shared, stop, console), ExitStack() as driver_lock:
             with take_turn(shared, stop, driver_lock, console, submission.by_slurm) as is_driver:
                 record, trials = record_submission(submission, plan, shared, console, has_runners=not is_driver)
             if is_driver:
                 return _drive_sweep(submission, record, trials, shared, storage_sync, stop, console)
-        return leave_to_runners(submission, record, trials, shared, console)  # the sweep has runners already
-    return stop.exit_code or 0
+        # The sweep has runners already. A command returns at once, and Python waits for them.
+        return leave_to_runners(submission, record, trials, shared, console)
+    return stop.exit_code or 0  # a signal has ended the block
 
 
 def _drive_sweep(
@@ -79,8 +81,8 @@ def _drive_sweep(
     submission, tracking = open_tracking(submission, record.plan, console)
     queue = JobQueue(submission, record, trials, shared, tracking, stop, console)
     with open_sweep_log(queue, shared, console) as log:
-        with keep_sweep_run_current(queue), storage_sync or nullcontext():
-            if submission.follows:
+        with update_mlflow_sweep_run(queue), storage_sync or nullcontext():
+            if submission.follows:  # see `follow_sweep`: its record may not be the newest
                 queue.follow()
             errors = _run_with_tune(queue, storage_sync, console, log)
         rows = [mark_failed_if_error(row, errors.get(row.path.name)) for row in queue.read_rows()]
@@ -90,8 +92,9 @@ def _drive_sweep(
 def _run_with_tune(
     queue: JobQueue, storage_sync: StorageSync | None, console: Console, log: SweepLog | None
 ) -> dict[str, str]:
-    """Trains missing base models, and runs each job as a trial of Ray Tune. Returns Tune's errors by trial folder.
+    """Runs each job as a trial of Ray Tune. Returns Tune's errors by trial folder.
 
+    A *base model*, from which trials start, is trained first if the sweep asks for one.
     The schedule chooses which job starts next, and on which GPUs. Tune starts its process, and restarts it if it dies.
     """
     if not (to_run := queue.list_trials_or_close()):
@@ -101,16 +104,16 @@ def _run_with_tune(
 
     with (
         BaseModelTraining(queue.submission.bases_dir) as bases,
-        show_progress(queue, progress, bases, console, log) as refresh_display,
-        follow_into_mlflow(queue) as refresh_mlflow,
+        show_progress(queue, progress, bases, console, log) as refresh_progress,
+        copy_trials_to_mlflow(queue) as refresh_mlflow,
     ):
         schedule = JobSchedule(queue, bases, storage_sync, console)
 
         def on_tick() -> None:
-            schedule.follow()  # takes a newer submission
+            schedule.follow()  # takes a newer submission, and stops the trials that it has removed
             refresh_mlflow()
             try:
-                refresh_display()
+                refresh_progress()  # it polls the training of base models
             except BaseModelError as error:
                 schedule.restart_after_base_error(error)
 
@@ -120,7 +123,10 @@ def _run_with_tune(
 
 
 def follow_sweep(submission: Submission, console: Console) -> int:
-    """`minrl sweep` in a scheduler's job: drives the newest submission, and records none."""
+    """`minrl sweep --follow`, as in a Slurm job: drives the newest submission, and records none.
+
+    It ends at once if the sweep is stopped or finished. `submission.resumes` is the record from which it starts.
+    """
     assert submission.resumes is not None
     shared, storage_sync = open_sweep_folder(submission, console)
     if end_needless_job(submission, shared, console):
@@ -131,7 +137,7 @@ def follow_sweep(submission: Submission, console: Console) -> int:
     with handle_stop(submission, console) as stop, ExitStack() as driver_lock:
         wait_for_sweep_lock(partial(lock_sweep, shared.path, is_driver=True), shared, driver_lock, console)
         driver_lock.enter_context(stop.fresh_stop_file())
-        if end_needless_job(submission, shared, console):  # a stop before the line above has not reached this process
+        if end_needless_job(submission, shared, console):  # `minrl stop` may have come while it waited
             return 0
         wait_for_orphaned_trials(partial(read_ledger, shared.path), console)
         return _drive_sweep(submission, submission.resumes, trials, shared, storage_sync, stop, console)

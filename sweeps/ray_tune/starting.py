@@ -48,7 +48,7 @@ def check_nodes_and_storage(submission: Submission, trials: Sequence[PlannedTria
 
 
 @contextmanager
-def start_ray_and_mlflow(
+def start_ray_and_check_mlflow(
     submission: Submission, trials: Sequence[PlannedTrial], shared: SharedFolder, stop: StopRequest, console: Console
 ) -> Iterator[None]:
     """Raises `ConfigError` if Ray does not start on this machine, or if the store does not answer."""

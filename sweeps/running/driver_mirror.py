@@ -14,7 +14,7 @@ from minrl.trainer.records.directory import MIRROR_FILE
 
 
 @contextmanager
-def follow_into_mlflow(queue: JobQueue) -> Iterator[Callable[[], None]]:
+def copy_trials_to_mlflow(queue: JobQueue) -> Iterator[Callable[[], None]]:
     """Sends trials while the block runs. Yields a function to call when the queue may have changed."""
     trials = _TrialsToMirror(queue)
     with mirror_trials_to_mlflow(lambda: trials.running, queue.tracking, list_ended=lambda: trials.ended):
@@ -22,7 +22,7 @@ def follow_into_mlflow(queue: JobQueue) -> Iterator[Callable[[], None]]:
 
 
 @contextmanager
-def keep_sweep_run_current(queue: JobQueue) -> Iterator[None]:
+def update_mlflow_sweep_run(queue: JobQueue) -> Iterator[None]:
     """Updates the sweep's run after the block. After an error of Ray or a second signal, it must not stay running."""
     first_record = queue.record
     try:

@@ -32,7 +32,7 @@ def end_needless_job(submission: Submission, shared: SharedFolder, console: Cons
     return True
 
 
-def hand_over_to_queued_jobs(submission: Submission, console: Console) -> Submission:
+def mark_if_slurm_has_jobs(submission: Submission, console: Console) -> Submission:
     """The submission, `by_slurm` if the sweep has jobs in Slurm's queue."""
     if not submission.is_job and has_queued_jobs(SharedFolder(submission.sweep_dir)):
         return replace(submission, by_slurm=True)
