@@ -1,0 +1,20 @@
+"""Copies of a recorded run are sweeps like any other."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from benchmarks.copies import write_copied_sweep
+from minrl.sweeps.planning.ledger import TrialState, read_ledger
+from minrl.sweeps.running.repair.doctor import find_file_faults
+
+
+def test_a_copied_sweep_is_finished_and_intact(tmp_path: Path) -> None:
+    file = write_copied_sweep(tmp_path, runs=2, steps=5)
+    rows = read_ledger(tmp_path / "runs" / file.stem)
+    assert [(row.variant, row.seed, row.state, row.step) for row in rows] == [
+        ("grpo", 0, TrialState.done, 5),
+        ("clip_1", 0, TrialState.done, 5),
+    ]
+    assert rows[0].accuracy != rows[1].accuracy
+    assert [*find_file_faults(tmp_path / "runs")] == []
