@@ -1,5 +1,6 @@
 # Does GRPO learn the same in minrl and in TRL? The margins were set before any of these runs. The second claim was
-# added after three of TRL's trials, and before the trials of trl_parity_shuffled.yaml. studies/smollm2.md has the command.
+# added after three of TRL's trials, and before the trials of trl_parity_shuffled.yaml. studies/generated_problems.md has
+# the command.
 title: GRPO in minrl and in TRL
 
 relevant:

@@ -29,6 +29,12 @@ PLAN = ROOT / "benchmarks" / "length_bias"
 PAGE = (ROOT / "benchmarks" / "studies" / "all_wrong.md").read_text()
 
 
+def read_column(table: str, name: str) -> dict[str, str]:
+    """The cells of a Markdown table's column, by variant."""
+    head, _, *rows = ([cell.strip(" `") for cell in line.split("|")[1:-1]] for line in table.strip().splitlines())
+    return {row[0]: row[head.index(name)] for row in rows}
+
+
 @pytest.fixture(scope="module")
 def archive() -> Archive:
     return all_wrong.read_runs_and_metrics(ARCHIVE)
@@ -79,7 +85,12 @@ def test_minrl_and_pandas_agree_on_the_planned_tests(archive: Archive) -> None:
 def test_the_pages_have_the_numbers_of_the_archive(archive: Archive) -> None:
     _, metrics = archive
     assert all_wrong.format_effects_table(metrics) in PAGE
-    assert all_wrong.format_variants_table(metrics) in PAGE
+    variants = all_wrong.format_variants_table(metrics)
+    assert read_column(variants, "Steps clipped")["keep_constant"] == "0.2%"
+    assert read_column(variants, "At the length limit")["keep_per_response"] == "27%"
+    assert read_column(variants, "Responses kept")["drop_token_mean"] == "12%"
+    for quoted in ("only 0.2% of the steps", "27% of them reach the length limit", "leaves 12% of the responses"):
+        assert quoted in PAGE
     total, rest = (
         all_wrong_effect(last_quarter_means(metrics, ACCURACY), average) for average in ("per_response", "token_mean")
     )
@@ -113,7 +124,8 @@ def test_minrl_pandas_and_the_pages_agree_on_smollm2() -> None:
     assert all_wrong.format_effects_table(metrics, all_wrong.ACCURACY_OF_8) in PAGE
     assert all_wrong.format_ratio(all_wrong.aggregation_interaction(length)) in PAGE
     assert all_wrong.format_points(all_wrong.aggregation_interaction(accuracy)) in PAGE
-    assert all_wrong.format_smollm2_table(metrics) in PAGE
+    clipped = read_column(all_wrong.format_smollm2_table(metrics), "Steps clipped")
+    assert f"at least {min(int(share.removesuffix('%')) for share in clipped.values())}% of the steps" in PAGE
     assert all_wrong.format_predictions_table(metrics) in PAGE
 
 
@@ -153,8 +165,11 @@ def test_minrl_pandas_and_the_pages_agree_on_the_remedies(remedies) -> None:
     last = last_quarter_means(metrics, all_wrong.ACCURACY_OF_8)
     leads = [all_wrong.format_points(last[name] - last["drop"]).removeprefix("+") for name in ("replay", "curriculum")]
     assert "replay leads by {} points and the curriculum by {}".format(*leads) in PAGE
-    assert all_wrong.format_costs_table(runs, metrics) in PAGE
-    assert all_wrong.format_tuning_table(*all_wrong.read_runs_and_metrics(all_wrong.TUNING)) in PAGE
+    steps = read_column(all_wrong.format_costs_table(runs, metrics), "Steps")
+    assert "`hint` takes {hint} steps, `sample_more` {sample_more}, and the others {drop}".format(**steps) in PAGE
+    tuning = all_wrong.format_tuning_table(*all_wrong.read_runs_and_metrics(all_wrong.TUNING))
+    chosen, next_best = (float(read_column(tuning, lr)["drop"].removesuffix("%")) for lr in ("3e-05", "1e-04"))
+    assert f"a lead of {chosen - next_best:.1f} points" in PAGE
 
 
 def test_only_a_comparison_at_steps_has_remarks_on_unequal_steps(remedies) -> None:

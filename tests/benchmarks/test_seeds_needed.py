@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pandas as pd
 import pytest
 
 from benchmarks.seeds_needed import (
     compute_seeds_needed,
     format_averaging_table,
+    format_seed_tables,
     last_and_averaged_scores,
     pooled_difference_sd,
     read_final_evaluations,
@@ -43,3 +46,18 @@ def test_the_outcomes_of_the_included_study_give_its_logged_accuracies() -> None
     logged = metrics[metrics["key"] == "final/all/average_at_8"].set_index(["variant", "seed"])["value"].to_dict()
     assert len(logged) == 50
     assert read_final_evaluations("word_problems.zip")["accuracy"].to_dict() == pytest.approx(logged)
+
+@pytest.mark.long
+def test_the_page_has_the_numbers_of_the_included_studies() -> None:
+    page = (Path(__file__).parents[2] / "benchmarks" / "studies" / "generated_problems.md").read_text()
+    easy = format_seed_tables(read_final_evaluations("word_problems.zip"))
+    [hard_runs] = read_archive(BUILT_IN_ARCHIVES_DIR / "hard_word_problems.zip")
+    hard = format_averaging_table(last_and_averaged_scores(hard_runs))
+    for table, printed, quoted in (
+        (easy, "two methods: 0.031", "3.1 points between seeds"),
+        (easy, "sampling alone: 0.005", "SD of 0.5 points"),
+        (easy, "| Seeds | 79 | 22 | 11 | 6 |", "79, 22, 11 and 6 seeds"),
+        (hard, "1.6 (1.1 to 2.4;", "by 1.6 (1.1 to 2.4)"),
+    ):
+        assert printed in table
+        assert quoted in page

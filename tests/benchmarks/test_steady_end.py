@@ -29,9 +29,9 @@ def test_every_policy_is_a_mean_of_steps() -> None:
 
 
 def test_the_page_has_the_table_of_the_stored_measurements() -> None:
-    page = (Path(__file__).parents[2] / "benchmarks" / "studies" / "noise.md").read_text()
+    page = (Path(__file__).parents[2] / "benchmarks" / "studies" / "generated_problems.md").read_text()
     *rows, _ = format_endpoint_table(compute_endpoint_scores(pd.read_csv(MEASURED)))
     section = page.partition("## Averaged weights")[2]
     shown = [line for line in section.splitlines() if line.startswith("|")]
-    assert len(shown) == 2 + 6
+    assert len(shown) == 2 + 3
     assert [row for row in shown if row not in rows] == []

@@ -41,7 +41,6 @@ ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 REFERENCES: dict[str, Callable[[], str]] = {
     "algorithms": algorithms.format_reference,
-    "averaged weights on SmolLM2": real_model.format_weight_averaging,
     "commands": commands.format_reference,
     "cost of all-wrong groups by their share": paper.format_all_wrong_cost_table,
     "effect of the division by step": paper.format_length_division_table,
@@ -56,7 +55,6 @@ REFERENCES: dict[str, Callable[[], str]] = {
     "parity with TRL": real_model.format_trl_parity,
     "prices": prices.format_price_table,
     "scales": settings.format_scales_table,
-    "seeds needed": real_model.format_seeds_needed,
     "settings": settings.format_reference,
     "presets": settings.format_presets_table,
     "study file": sweep_files.format_study_keys,

@@ -1,23 +1,13 @@
-"""The tables on SmolLM2 in benchmarks/studies/smollm2.md and noise.md."""
+"""The table that compares whole runs with TRL's, in benchmarks/studies/generated_problems.md."""
 
 from __future__ import annotations
 
-from benchmarks import seeds_needed
 from benchmarks.bench import MEASURED_DIR
-from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR
 from minrl.api.opening import open_study
 from tools.documented.texts import format_table
 
 ARCHIVE = BUILT_IN_ARCHIVES_DIR / "word_problems.zip"
-
-
-def format_seeds_needed() -> str:
-    return seeds_needed.format_seed_tables(seeds_needed.read_final_evaluations(str(ARCHIVE)))
-
-
-def format_weight_averaging() -> str:
-    [runs] = read_archive(BUILT_IN_ARCHIVES_DIR / "hard_word_problems.zip")
-    return seeds_needed.format_averaging_table(seeds_needed.last_and_averaged_scores(runs))
 
 
 def format_trl_parity() -> str:
