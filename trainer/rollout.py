@@ -2,6 +2,8 @@
 
 Letters for dimensions in the whole package: P problems in a step, n responses per problem (a group), G = P * n
 responses, L tokens in a padded row, T tokens in one response, V entries in the vocabulary.
+
+Checkpoints restore these classes by position. So add fields only at their end, with defaults.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 `Comparisons.try_compare` takes three steps. It selects the runs (`RunSelection`), subtracts their values
 (`UnitDifferences`), and estimates the mean (`PairedDifference`).
+
+The selection has the one rule for pairs. Runs that it does not select have no influence. A test of a mean over an axis
+must withstand a reversal along it (`reversals`).
 """
 
 from __future__ import annotations

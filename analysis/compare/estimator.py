@@ -1,4 +1,7 @@
-"""The methods by which a mean difference is estimated, and the doubts that a test must withstand."""
+"""The methods by which a mean difference is estimated, and the doubts that a test must withstand.
+
+A mismatch of a known size does not prevent a test. The test must hold for its worst case, too (`SensitivityCase`).
+"""
 
 from __future__ import annotations
 

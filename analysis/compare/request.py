@@ -1,4 +1,8 @@
-"""What to compare: two sides, an endpoint and a budget, and for a claim what the difference must be."""
+"""What to compare: two sides, an endpoint and a budget, and for a claim what the difference must be.
+
+A share of a lead is tested as a weighted difference (`ComparisonRequest.share`), so it has the same conditions and
+worst cases as any other difference.
+"""
 
 from __future__ import annotations
 

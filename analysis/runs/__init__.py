@@ -1,4 +1,10 @@
-"""Runs as two data frames: read, archived, pooled and checked."""
+"""Runs as two data frames: read, archived, pooled and checked.
+
+`Runs.cached` computes a result once for a set of runs, so never change their data frames in place.
+
+Code that runs for each variant or endpoint uses `Runs.read_column` and `Runs.get_metric_arrays`, because one call of
+pandas takes longer than a loop over the runs.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,8 @@ It has no optimizer state, which is three quarters of the memory for training, a
 adapters needs no reference.
 
 DeepSpeed is imported in functions, after the process's environment has been set for it.
+
+After its last pass, each method of `DeepSpeedShard` must release the weights that ZeRO-3 has prefetched.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Forward and backward passes over micro-batches, which all engines share."""
+"""Forward and backward passes over micro-batches, which all engines share.
+
+Denominators belong to the mini-batch, so the size of micro-batches does not change the result. A custom loss may
+compare responses. minrl then first computes all log-probabilities of the mini-batch, and from them the gradient of each
+token.
+"""
 
 from __future__ import annotations
 

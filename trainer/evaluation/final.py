@@ -1,4 +1,10 @@
-"""Stores the final evaluation of a trial with the trial: its metrics, and which problems were solved."""
+"""Stores the final evaluation of a trial with the trial: its metrics, and which problems were solved.
+
+A trial saves its model before this evaluation. The first trial that ends also evaluates the base model (`base_model`).
+
+The greedy result is the same evaluation at temperature 0, with one response. It runs after the sampled responses, so it
+cannot change them.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Ids of trials and base models: hashes of everything that can change their numbers."""
+"""Ids of trials and base models: hashes of everything that can change their numbers.
+
+Settings that are marked `OPERATIONAL` are not part of an id. The exceptions are the oldest ones in
+`ALWAYS_HASHED_SETTINGS`, such as `trainer.checkpoint_every`. After a change of these, a sweep finds the trial by its
+other settings.
+"""
 
 from __future__ import annotations
 

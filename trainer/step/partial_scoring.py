@@ -1,8 +1,8 @@
 """With `rollout.score_problems`, a step scores only what its metrics and its loss need.
 
 Metrics need both models on a random sample of the problems. The loss needs scores only for responses with a gradient,
-and the first update computes its own old log-probabilities. An empty tensor stands for a score that is left out. See
-also `trainer.config.required_passes`.
+and the first update computes its own old log-probabilities. An empty tensor stands for a score that is left out, and
+a metric that would need it is not logged. See also `trainer.config.required_passes`.
 """
 
 from __future__ import annotations

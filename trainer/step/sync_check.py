@@ -3,6 +3,10 @@
 Both calculate the log-probability of each sampled token. The engine scores samples anyway, so the comparison costs
 nothing. (If the sampler's values replace the engine's, the engine scores a few samples only for this check.) For
 vLLM, `trainer.sampling.vllm_weights` also compares the weights themselves.
+
+A trial stops if the difference exceeds five times that of the untouched base model. In bfloat16, this bound also grows
+with the entropy, which is why vLLM's weights are compared directly. With the built-in sampler in float32, the check
+covers one response in 16.
 """
 
 from __future__ import annotations

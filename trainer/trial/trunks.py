@@ -2,6 +2,7 @@
 
 A trunk is a trial that has stopped at its step. It is kept next to the base models. The first trial that needs it
 trains it, and the others wait. The variant that it belongs to continues from it, too: that is the same as a resume.
+So sharing the first steps changes no result.
 
 vLLM and DeepSpeed never free all of their models. With them, a trial therefore leaves its process after it has trained
 a trunk, and the sweep starts it again.

@@ -4,6 +4,7 @@ A space, a capital letter or a superscript can be the point of a question. So ro
 model gets exactly the same text. Rows that only look alike are reported.
 
 `task.clean_version=1` ignores spacing and case. The data and ids of stored trials depend on it, so it must not change.
+A rule that keeps other rows needs a new `task.clean_version`.
 """
 
 from __future__ import annotations

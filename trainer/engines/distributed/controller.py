@@ -5,6 +5,8 @@ object, and sends the result to rank 0. Errors that leave all ranks at the same 
 
 After any other error, a rank reports it and never leaves the group, because NCCL would wait for all ranks. Rank 0 then
 kills the other ranks, and raises the error as its own (`trainer.engines.distributed.watcher`).
+
+Commands carry no weights. `TrialProcessGroup.scatter` sends each rank its part.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """The reference for the engine: transformers and peft in float32, one sequence at a time, without fused attention.
 
 It shares no arithmetic with the trainer, and so has its own short form of the loss.
+
+After you change a limit of the comparison with it, run benchmarks/gradient_errors.py.
 """
 
 from __future__ import annotations
