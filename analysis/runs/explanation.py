@@ -134,7 +134,7 @@ class Explanation:
         parts = [f"{_format_names_with_verb(alike)} nearly the same update as {self.baseline}"] if alike else []
         if different:
             parts.append(
-                f"{_format_names_with_verb(different)} another update" + ("" if alike else f" than {self.baseline}")
+                f"{_format_names_with_verb(different)} a different update" + ("" if alike else f" from {self.baseline}")
             )
         if self.variants.keys() <= {self.baseline}:
             return f"No variant can be compared with {self.baseline}."

@@ -47,6 +47,7 @@ def test_the_outcomes_of_the_included_study_give_its_logged_accuracies() -> None
     assert len(logged) == 50
     assert read_final_evaluations("word_problems.zip")["accuracy"].to_dict() == pytest.approx(logged)
 
+
 @pytest.mark.long
 def test_the_page_has_the_numbers_of_the_included_studies() -> None:
     page = (Path(__file__).parents[2] / "benchmarks" / "studies" / "generated_problems.md").read_text()

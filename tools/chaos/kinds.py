@@ -198,10 +198,10 @@ FAULT_KINDS: Mapping[str, ChaosFault] = {
     "usr1": ChaosFault("SIGUSR1 to the group", _make_signal_fault(signal.SIGUSR1)),
     "disk": ChaosFault("a full disk", _run_on_full_disk),
     "harm_stopped": ChaosFault(
-        "a file emptied, cut or with a bit changed, after a kill", _make_corruption_fault(_run_and_kill), 4
+        "a file emptied, truncated or with a bit changed, after a kill", _make_corruption_fault(_run_and_kill), 4
     ),
     "harm_done": ChaosFault("the same, after the end", _make_corruption_fault(_run_to_completion), 12),
-    "store": ChaosFault("MLflow's database lost, put back, cut or written over", _corrupt_mlflow_store, 3),
+    "store": ChaosFault("MLflow's database deleted, rolled back, truncated or overwritten", _corrupt_mlflow_store, 3),
     "move": ChaosFault("the folder moved or copied, after a kill", _kill_and_move_folder),
     "starts": ChaosFault("two to five starts within ten seconds", _start_concurrently, 5),
     "sweep_stop": ChaosFault(

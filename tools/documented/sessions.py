@@ -22,6 +22,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 CONSOLE_BLOCK = re.compile(r"(?:<!-- output: (?P<options>[^>]*) -->\n)?```console\n(?P<body>.*?)```", re.DOTALL)
 CLONE = "~/minrl"  # stands for the temporary folder in outputs
+USER = "ada"  # stands for the name of the user who runs the guides
 COPIES_VARIABLE = "MINRL_GUIDE_COPIES"
 
 
@@ -68,7 +69,7 @@ class _ConsoleRunner:
             return []
         environment = {name: value for name, value in os.environ.items() if not name.startswith(("MINRL_", "MLFLOW_"))}
         path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
-        environment |= {"PATH": path, "COLUMNS": "110", "NO_COLOR": "1", "PYTHONUNBUFFERED": "1"}
+        environment |= {"PATH": path, "COLUMNS": "110", "NO_COLOR": "1", "PYTHONUNBUFFERED": "1", "LOGNAME": USER}
         process = subprocess.run(
             ["bash", "-c", command],
             cwd=self._folder,

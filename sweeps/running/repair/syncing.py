@@ -151,7 +151,8 @@ def _describe_sync_result(
     points = sum(gap.points for gap in gaps)
     files = sum(len(gap.files) for gap in gaps)
     sent = [_format_count(number, name) for number, name in ((points, "point"), (files, "file")) if number]
-    line = f"{' and '.join(sent) or 'settings'} of {_format_count(len(gaps), 'trial')} sent; {num_complete} were whole"
+    sent_text = " and ".join(sent) or "settings"
+    line = f"{sent_text} of {_format_count(len(gaps), 'trial')} sent; {num_complete} already complete"
     return f"{line}; {len(unsent)} are incomplete: run the same command again" if unsent else line
 
 

@@ -78,8 +78,8 @@ def test_what_the_store_lacks_is_sent_and_counted(synced: Synced, store_uri: str
     assert synced() == (
         0,
         [
-            "small: 20 points and 4 files of 2 trials sent; 0 were whole",
-            "single: 10 points and 2 files of 1 trial sent; 0 were whole",
+            "small: 20 points and 4 files of 2 trials sent; 0 already complete",
+            "single: 10 points and 2 files of 1 trial sent; 0 already complete",
         ],
     )
     assert synced("small") == (0, ["small: 2 trials compared, nothing was missing"])
@@ -87,9 +87,9 @@ def test_what_the_store_lacks_is_sent_and_counted(synced: Synced, store_uri: str
     runs = client.search_runs([client.get_experiment_by_name(keys.EXPERIMENT).experiment_id])
     (lost, *_) = [run for run in runs if run.data.tags[keys.TAG_KIND] == "trial" and keys.TAG_PARENT in run.data.tags]
     shutil.rmtree(tmp_path / "mlartifacts" / lost.info.run_id)
-    assert synced("small") == (0, ["small: 2 files of 1 trial sent; 1 were whole"])
+    assert synced("small") == (0, ["small: 2 files of 1 trial sent; 1 already complete"])
     client.set_tag(lost.info.run_id, keys.TAG_MODEL, "another")
-    assert synced("small") == (0, ["small: settings of 1 trial sent; 1 were whole"])
+    assert synced("small") == (0, ["small: settings of 1 trial sent; 1 already complete"])
     (parent,) = [run for run in runs if run.data.tags[keys.TAG_KIND] == "sweep"]
     assert client.get_run(parent.info.run_id).info.status == "KILLED"  # one of its trials has not begun
 
