@@ -105,3 +105,9 @@ def test_sweep_and_claims_files_in_pages_can_be_read(page: Path, tmp_path: Path)
             load_spec(file)
         elif re.search(r"^claims:", block, re.MULTILINE):
             load_claims(file)
+
+
+def test_each_benchmark_script_is_named_on_a_page() -> None:
+    text = "".join(page.read_text() for page in (*MANUAL, *STUDIES, ROOT / "benchmarks" / "README.md"))
+    named = set(re.findall(r"benchmarks[./](\w+)", text)) | set(re.findall(r"`(\w+)\.py`", text))
+    assert {script.stem for script in (ROOT / "benchmarks").glob("*.py")} - named == set()
