@@ -22,7 +22,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 CONSOLE_BLOCK = re.compile(r"(?:<!-- output: (?P<options>[^>]*) -->\n)?```console\n(?P<body>.*?)```", re.DOTALL)
 CLONE = "~/minrl"  # stands for the temporary folder in outputs
-USER = "ada"  # stands for the name of the user who runs the guides
+USER = "user"  # stands for the name of the user who runs the guides
 COPIES_VARIABLE = "MINRL_GUIDE_COPIES"
 
 
