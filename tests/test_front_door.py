@@ -15,6 +15,7 @@ import pytest
 import minrl
 from minrl.cli import main
 from minrl.cli.main import COMMANDS
+from minrl.sweeps.file.spec import SPECS_DIR, STARTER_SWEEPS
 
 ROOT = Path(__file__).parents[1]
 Minrl = Callable[..., subprocess.CompletedProcess[str]]
@@ -29,11 +30,44 @@ def test_help_lists_every_command_with_what_it_does(minrl: Minrl) -> None:
         assert summary in result.stdout
 
 
-def test_help_shows_the_common_commands_first(minrl: Minrl) -> None:
-    text = minrl("--help").stdout
-    order = sorted(COMMANDS, key=lambda command: text.index(COMMANDS[command][2]))
-    assert order[:6] == ["init", "sweep", "compare", "report", "dashboard", "figures"]
-    assert len({COMMANDS[command][1] for command in order[:7]}) == 2
+def test_help_starts_with_the_main_job_and_ends_with_the_extras(minrl: Minrl) -> None:
+    sections = re.findall(r"^(\w[\w ]+):\n((?:  \w.*\n)+)", minrl("--help").stdout, re.MULTILINE)
+    first, *_, last = [(heading, [row.split()[0] for row in rows.splitlines()]) for heading, rows in sections]
+    assert first == ("Start here", ["init", "sweep", "status", "ui", "compare", "figures"])
+    assert last == ("Extras", ["tune", "explain", "audit", "import", "describe", "literature"])
+
+
+def test_the_page_of_commands_introduces_the_same_commands_as_help() -> None:
+    introduction = (ROOT / "docs/reference/commands.md").read_text().partition("<!--")[0]
+    first_and_last = [name for name, (_, panel, _) in COMMANDS.items() if panel in ("Start here", "Extras")]
+    assert re.findall(r"`(\w+)`", introduction) == first_and_last
+
+
+@pytest.mark.parametrize("is_skinny", [False, True])
+def test_help_suggests_a_command_that_the_installation_has(
+    minrl: Minrl, is_skinny: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("minrl.core.installation.is_skinny_install", lambda: is_skinny)
+    text = " ".join(minrl("--help").stdout.split())
+    assert ("Try minrl sweep demo" in text) != is_skinny
+    assert ("Try minrl compare FOLDER" in text) == is_skinny
+    assert ("It runs these commands: init, status, compare, figures," in text) == is_skinny
+
+
+@pytest.mark.parametrize("command", ["sweep", "init"])
+def test_lists_of_sweeps_start_with_those_for_new_users(minrl: Minrl, command: str) -> None:
+    names = re.findall(r"^([a-z]\w+) +\S", minrl(command).stdout.partition("Scales:")[0], re.MULTILINE)
+    assert tuple(names[:5]) == STARTER_SWEEPS
+    assert sorted(names) == sorted(path.stem for path in SPECS_DIR.glob("*.yaml"))
+
+
+def test_an_unknown_sweep_lists_those_for_new_users_first(minrl: Minrl) -> None:
+    assert f"one of {', '.join(STARTER_SWEEPS)}, " in minrl("sweep", "unknown").stderr
+
+
+def test_the_manual_names_the_same_sweeps_for_new_users() -> None:
+    section = (ROOT / "docs/reference/sweeps.md").read_text().partition("## Built-in sweeps")[2]
+    assert tuple(re.findall(r"^\| `(\w+)` \|", section, re.MULTILINE)) == STARTER_SWEEPS
 
 
 @pytest.mark.long

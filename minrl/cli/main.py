@@ -27,28 +27,23 @@ from minrl.cli.help import HELP_FLAGS, PlainHelpCommand, PlainHelpGroup, make_ty
 _START = "Start here"
 _RESULTS = "More on results"
 _SWEEPS = "Manage sweeps"
+_EXTRAS = "Extras"
 # command: its module and function, its panel, and its line in `minrl --help`
 COMMANDS = {
     "init": ("init:init_command", _START, "Write a sweep file from a built-in sweep."),
     "sweep": ("sweep:sweep_command", _START, "Train every variant of a sweep file with every seed."),
+    "status": ("status:status_command", _START, "Show the progress of all trials."),
+    "ui": ("ui:ui_command", _START, "Open sweeps in MLflow."),
     "compare": ("compare:compare_command", _START, "Compare variants: of a sweep, or of your logs."),
-    "report": ("report:report_command", _START, "Write the results as one HTML file, to read or send."),
-    "dashboard": ("dashboard:dashboard_command", _START, "Follow a running sweep in the browser."),
     "figures": ("figures:figures_command", _START, "Draw figures as PNG, PDF and HTML, with their data."),
-    "explain": ("explain:explain_command", _RESULTS, "Compare the variants' updates, from one run."),
-    "audit": ("audit:audit_command", _RESULTS, "Find out which algorithm your trainer computes."),
+    "report": ("report:report_command", _RESULTS, "Write the results as one HTML file, to read or send."),
+    "dashboard": ("dashboard:dashboard_command", _RESULTS, "Follow a running sweep in the browser."),
     "claims": ("claims:claims_command", _RESULTS, "Test the claims of a claims file on your runs."),
-    "literature": ("literature:literature_command", _RESULTS, "Test published papers' claims on your runs."),
-    "describe": ("describe:describe_command", _RESULTS, "Save how your files are read, to edit it."),
-    "import": ("importing:import_command", _RESULTS, "Store runs of TRL, verl, W&B and others as a study."),
     "export": ("export:export_command", _RESULTS, "Pack runs into an archive that minrl can open."),
-    "ui": ("ui:ui_command", _RESULTS, "Open sweeps in MLflow."),
-    "status": ("status:status_command", _SWEEPS, "Show the progress of all trials."),
     "logs": ("cluster:logs_command", _SWEEPS, "Follow the output of a sweep."),
-    "tune": ("tune:tune_command", _SWEEPS, "Find the best learning rate for each variant."),
-    "reevaluate": ("reevaluate:reevaluate_command", _SWEEPS, "Evaluate finished trials with more responses."),
     "stop": ("stop:stop_command", _SWEEPS, "Stop sweeps, variants or trials."),
     "note": ("status:note_command", _SWEEPS, "Add a note to a sweep."),
+    "reevaluate": ("reevaluate:reevaluate_command", _SWEEPS, "Evaluate finished trials with more responses."),
     "doctor": ("repair:doctor_command", _SWEEPS, "Find and repair corrupted files."),
     "sync": ("repair:sync_command", _SWEEPS, "Send missing metrics to MLflow."),
     "work": ("work:work_command", "Clusters", "Train free trials of a sweep, next to other workers."),
@@ -58,6 +53,12 @@ COMMANDS = {
     "evaluate": ("evaluate:evaluate_command", "Models and data", "Measure the accuracy of a model."),
     "model": ("model:model_app", "Models and data", "Download a model before training."),
     "data": ("data:data_app", "Models and data", "Prepare datasets."),
+    "tune": ("tune:tune_command", _EXTRAS, "Find the best learning rate for each variant."),
+    "explain": ("explain:explain_command", _EXTRAS, "Compare the variants' updates, from one run."),
+    "audit": ("audit:audit_command", _EXTRAS, "Find out which algorithm your trainer computes."),
+    "import": ("importing:import_command", _EXTRAS, "Store runs of TRL, verl, W&B and others as a study."),
+    "describe": ("describe:describe_command", _EXTRAS, "Save how your files are read, to edit it."),
+    "literature": ("literature:literature_command", _EXTRAS, "Test published papers' claims on your runs."),
 }
 # The other commands need the full installation.
 SKINNY_COMMANDS = (
@@ -75,6 +76,13 @@ SKINNY_COMMANDS = (
 )
 _SHORT_LIVED_COMMANDS = ("figures", "compare", "claims", "literature", "report")  # they read runs once, and end
 _TRAINING_COMMANDS = ("init", "sweep", "tune", "work", "train", "reevaluate")  # they continue if their output fails
+_EPILOG = "Try [bold]minrl sweep demo[/] to train a toy model, and then [bold]minrl compare demo[/]."
+_SKINNY_EPILOG = (
+    "This installation, minrl-skinny, only reads results. It runs these commands: "
+    f"{', '.join(name for name in COMMANDS if name in SKINNY_COMMANDS)}. "
+    "The others need the full installation, and so does writing a sweep file.\n"
+    "Try [bold]minrl compare FOLDER[/] on your logs."
+)
 
 
 class LazyGroup(PlainHelpGroup):
@@ -88,6 +96,12 @@ class LazyGroup(PlainHelpGroup):
 
             require_full_install(f"minrl {name}", in_new_environment=name == "audit")
         return name, (_import_command(name) if name in COMMANDS else placeholder), rest
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        from minrl.core.installation import is_skinny_install  # here, as packages are imported when a command runs
+
+        self.epilog = _SKINNY_EPILOG if is_skinny_install() else _EPILOG
+        super().format_help(ctx, formatter)
 
     def make_context(self, *arguments: Any, **options: Any) -> Any:
         with _plain_usage_errors():
@@ -116,10 +130,7 @@ def _plain_usage_errors() -> Iterator[None]:
         raise typer.Exit(2) from None
 
 
-app = make_typer_app(
-    LazyGroup,
-    epilog="Try [bold]minrl compare FOLDER[/] on your logs, or [bold]minrl sweep demo[/] to train a toy model.",
-)
+app = make_typer_app(LazyGroup)
 
 
 def _print_version_and_exit(is_requested: bool) -> None:

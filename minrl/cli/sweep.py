@@ -172,10 +172,12 @@ def sweep_command(
 def print_built_in_sweeps() -> None:
     from rich.text import Text
 
-    from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps, read_sweep_description
+    from minrl.sweeps.file.spec import STARTER_SWEEPS, find_sweep_file, list_built_in_sweeps, read_sweep_description
 
     console = open_console()
     for name in list_built_in_sweeps():
         console.print(
             Text.assemble((f"{name:18}", "bold"), " ", read_sweep_description(find_sweep_file(name))), soft_wrap=True
         )
+        if name == STARTER_SWEEPS[-1]:
+            console.print("\nMore sweeps:")

@@ -45,7 +45,7 @@ def require_full_install(feature: str, in_new_environment: bool = False) -> None
         feature: The subject of the message, such as "minrl sweep".
         in_new_environment: Suggest a new environment, because the packages of this one must not change.
     """
-    if _is_skinny_install():
+    if is_skinny_install():
         note = "" if sys.platform == "linux" else ", which runs only on Linux"
         if in_new_environment:
             source = shlex.join(_pip_source_arguments(_find_minrl_distribution(), FULL_EXTRA) or ["PATH_OF_MINRL"])
@@ -85,7 +85,7 @@ def format_extra_install_command(extra: str) -> str:
     """The command that adds the packages of an extra, such as ``models``."""
     distribution = _find_minrl_distribution()
     uv_template = _uv_tool_template()
-    if uv_template and extra != FULL_EXTRA and _list_full_extra_packages() and not _is_skinny_install():
+    if uv_template and extra != FULL_EXTRA and _list_full_extra_packages() and not is_skinny_install():
         extra = f"{FULL_EXTRA},{extra}"  # uv builds a tool's environment again, from this command alone
     source = _pip_source_arguments(distribution, extra)
     if uv_template and source:
@@ -129,7 +129,7 @@ def _list_full_extra_packages() -> list[str]:
     ]
 
 
-def _is_skinny_install() -> bool:
+def is_skinny_install() -> bool:
     return not all(map(_find_distribution, _list_full_extra_packages()))
 
 

@@ -35,6 +35,7 @@ from minrl.trainer.config.model import parse_variant_at_step
 from minrl.trainer.custom_code.loading import find_module_file, split_function_names
 
 SPECS_DIR = Path(__file__).parents[1] / "specs"
+STARTER_SWEEPS = ("demo", "quickstart", "dapo_parts", "paper_asdiv", "paper_small")  # those that a new user needs
 LABEL_PATTERN = re.compile(r"[A-Za-z0-9_.+-]+")
 MAX_LABEL_LENGTH = 80  # labels are part of folder names, which can have 255 characters
 # Other names in a runs folder: runs of `minrl train`, downloaded models, MLflow's store, and results of the analysis.
@@ -132,8 +133,9 @@ class SweepSpec:
 
 
 def list_built_in_sweeps() -> list[str]:
-    """The names of the built-in sweeps."""
-    return sorted(path.stem for path in SPECS_DIR.glob("*.yaml"))
+    """The names of the built-in sweeps: `STARTER_SWEEPS`, and then the others in alphabetical order."""
+    names = {path.stem for path in SPECS_DIR.glob("*.yaml")}
+    return [*STARTER_SWEEPS, *sorted(names.difference(STARTER_SWEEPS))]
 
 
 def list_built_in_modules(spec: SweepSpec) -> list[Path]:

@@ -69,7 +69,7 @@ AT_ANY_SCALE = {
 
 
 def test_all_built_in_files_are_counted_here() -> None:
-    assert list_built_in_sweeps() == sorted(TRIALS)
+    assert sorted(list_built_in_sweeps()) == sorted(TRIALS)
 
 
 @pytest.mark.parametrize("name", TRIALS)

@@ -87,7 +87,7 @@ def test_a_mistake_exits_with_2(tmp_path, arguments, cause):
 
 
 def test_the_small_installation_advises_a_new_environment(tmp_path, monkeypatch):
-    monkeypatch.setattr("minrl.core.installation._is_skinny_install", lambda: True)
+    monkeypatch.setattr("minrl.core.installation.is_skinny_install", lambda: True)
 
     with pytest.raises(MissingError, match="-m venv"):
         minrl.audit("python train.py")
