@@ -56,7 +56,7 @@ def list_help_texts(command: Any) -> Iterator[str]:
 
 def list_examples() -> list[str]:
     texts = [text for name in main.COMMANDS for text in list_help_texts(main._import_command(name))]
-    found = re.findall(r"\[bold\](minrl .*?)\[/\]", "\n".join([main.app.info.epilog, *texts]), re.DOTALL)
+    found = re.findall(r"\[bold\](minrl .*?)\[/\]", "\n".join([main._EPILOG, main._SKINNY_EPILOG, *texts]), re.DOTALL)
     return list(dict.fromkeys(found))
 
 

@@ -76,7 +76,7 @@ SKINNY_COMMANDS = (
 )
 _SHORT_LIVED_COMMANDS = ("figures", "compare", "claims", "literature", "report")  # they read runs once, and end
 _TRAINING_COMMANDS = ("init", "sweep", "tune", "work", "train", "reevaluate")  # they continue if their output fails
-_EPILOG = "Try [bold]minrl sweep demo[/] to train a toy model, and then [bold]minrl compare demo[/]."
+_EPILOG = "Try [bold]minrl sweep demo[/] to train a toy model."
 _SKINNY_EPILOG = (
     "This installation, minrl-skinny, only reads results. It runs these commands: "
     f"{', '.join(name for name in COMMANDS if name in SKINNY_COMMANDS)}. "
