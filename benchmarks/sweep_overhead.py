@@ -79,8 +79,8 @@ def measure_scaling(folder: Path) -> TextTable:
         sweep = (*MINRL, "sweep", file.name, "--offline")
         time_python(study, *sweep)  # records a submission
         seconds["status"].append(time_python(study, *MINRL, "status", file.stem))
-        seconds["dry run"].append(time_python(study, *sweep, "--dry-run"))
-        seconds["dry run after an edit"].append(time_python(study, *sweep, "--dry-run", "optim.lr=0.01"))
+        seconds["dry run"].append(time_python(study, *sweep, "--dry-run", "--details"))
+        seconds["dry run after an edit"].append(time_python(study, *sweep, "--dry-run", "--details", "optim.lr=0.01"))
     rows = [[name, f"{small:.1f}", f"{large:.1f}", f"{large / small:.1f}"] for name, (small, large) in seconds.items()]
     return TextTable(["Seconds", "100 trials", "1,000 trials", "Ratio"], rows, "lr")
 

@@ -3,7 +3,7 @@
 #SBATCH --array=1-8
 #SBATCH --gpus=1
 #SBATCH --cpus-per-task=4
-#SBATCH --mem=32G               # the dry run shows the host memory of a trial
+#SBATCH --mem=32G               # --dry-run --details shows the host memory of a trial
 #SBATCH --time=12:00:00
 #SBATCH --signal=B:USR1@600     # ten minutes for the last step and its checkpoint
 #SBATCH --requeue

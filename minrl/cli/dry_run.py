@@ -16,6 +16,7 @@ from minrl.sweeps.planning.estimate.machine_plan import place_on_local_gpus, pri
 from minrl.sweeps.planning.estimate.needs import print_disk_needs, print_estimates, print_memory_needs, print_warning
 from minrl.sweeps.planning.estimate.totals import VariantsByEstimate, describe_gpu_cost
 from minrl.sweeps.planning.ledger import FINISHED_STATES
+from minrl.sweeps.planning.power.seeds import has_enough_seeds, warn_if_too_few_seeds
 from minrl.sweeps.planning.trials import (
     PlannedTrial,
     collect_base_model_configs,
@@ -34,10 +35,13 @@ from minrl.trainer.trial.forecast.estimate import TrialEstimate
 from minrl.trainer.trial.preflight import first_problem_and_prompt
 
 
-def print_sweep_plan(submission: Submission, console: Console, machine: str | None = None) -> None:
-    """Prints how many trials there are and what they need, then their states, settings and detailed estimates.
+def print_sweep_plan(
+    submission: Submission, console: Console, machine: str | None = None, details: bool = False
+) -> None:
+    """Prints the plan, its time and all warnings, then the trials' states and the settings in which they differ.
 
     machine: another machine than this one, such as ``8xH100``. Raises `ConfigError` if it is unknown.
+    details: also prints the estimates of memory and disk space, the power analysis and an example prompt.
     """
     target_machine = parse_machine(machine) if machine is not None else None
     missing: list[str] = []
@@ -70,20 +74,36 @@ def print_sweep_plan(submission: Submission, console: Console, machine: str | No
             print_warning(f"not on this machine: {finding.text}" if finding.is_fatal else finding.text, console)
     needs: Mapping[TrialEstimate, Sequence[str]] = {}
     with warn_on_error("the estimate of memory and disk space"):
-        needs = _print_resource_estimates(trials, to_run, submission, missing, target_machine, console)
+        needs = _print_resource_estimates(trials, to_run, submission, missing, target_machine, details, console)
     if to_run:
         with warn_on_error("the power estimate"):
-            _print_power_analysis(trials, submission, console)
+            if details:
+                _print_power_analysis(trials, submission, console)
+            else:
+                warn_if_too_few_seeds(submission.spec, trials, console)
     with warn_on_error("the table of trials"):
         console.print(render_status_matrix(rows, console.width))
         print_differing_settings(find_differing_settings(trials), console)
-    with warn_on_error("the table of estimates"):
-        print_estimates(needs, console)
+    if details:
+        with warn_on_error("the table of estimates"):
+            print_estimates(needs, console)
     with warn_on_error("the example of a trial"):
         if has_custom_trainer:
             _print_trial_command(next(iter(to_run), trials[0]), submission, console)
-        else:
+        elif details:
             _print_example_prompt(next(iter(to_run), trials[0]), console)
+    if not details:
+        with warn_on_error("the hint on --details"):
+            _print_details_hint(has_custom_trainer, bool(to_run) and has_enough_seeds(trials), console)
+
+
+def _print_details_hint(has_custom_trainer: bool, has_power_analysis: bool, console: Console) -> None:
+    """Prints what --details adds for this sweep, unless it adds nothing."""
+    parts = [] if has_custom_trainer else ["memory and disk estimates", "an example prompt"]
+    if has_power_analysis:
+        parts.append("the power analysis")
+    if parts:
+        console.print(f"--details adds: {', '.join(parts)}", soft_wrap=True)
 
 
 def _print_example_prompt(trial: PlannedTrial, console: Console) -> None:
@@ -119,26 +139,33 @@ def _print_resource_estimates(
     submission: Submission,
     missing: Sequence[str],
     machine: MachineSpec | None,
+    details: bool,
     console: Console,
 ) -> Mapping[TrialEstimate, Sequence[str]]:
-    """Prints time, memory and disk in a few lines, with warnings. Returns the estimates of a trial."""
+    """Prints the time and what does not fit. Returns the estimates of a trial.
+
+    It prints the memory of a trial with `details` or for a named `machine`, and the disk space only with `details`.
+    """
     if submission.spec.program is not None:
         console.print("the memory and time of a custom trainer are not known")
         return {}
     concurrency = submission.concurrency or submission.spec.concurrency
     if machine is not None:
-        return print_machine_plan(trials, to_run, machine, concurrency, submission.spec.price, console)
+        return print_machine_plan(
+            trials, to_run, machine, concurrency, submission.spec.price, console, shows_disk=details
+        )
     if submission.address is None:
         trials, machine = place_on_local_gpus(trials, console)
         names = {trial.directory for trial in to_run}
         to_run = [trial for trial in trials if trial.directory in names]
-    needs = print_memory_needs(trials, missing, console, machine)
+    needs = print_memory_needs(trials, missing, console, machine, shows_peak=details)
     if to_run:
         limit = submission.find_memory_limit(to_run)
         if limit is not None and limit.notice:
             console.print(limit.notice, soft_wrap=True)
-        num_concurrent = compute_local_concurrency(to_run[0].config, limit.trials if limit else concurrency)
-        print_disk_needs(to_run, needs, min(num_concurrent, len(to_run)), console)
+        if details:
+            num_concurrent = compute_local_concurrency(to_run[0].config, limit.trials if limit else concurrency)
+            print_disk_needs(to_run, needs, min(num_concurrent, len(to_run)), console)
         with warn_on_error("the time estimate"):
             _print_local_time_and_cost(to_run, needs, submission, console)
     return needs

@@ -111,9 +111,19 @@ Follow = Annotated[
         show_default=False,
     ),
 ]
-DryRun = Annotated[
-    bool, typer.Option("--dry-run", help="List the trials, their memory and time, and what this machine lacks.")
+DryRun = Annotated[bool, typer.Option("--dry-run", help="List the trials, their time, and what does not fit.")]
+DryRunDetails = Annotated[
+    bool,
+    typer.Option(
+        "--details", help="With --dry-run: also print memory, disk space, the power analysis and an example prompt."
+    ),
 ]
+
+
+def check_details_option(details: bool, dry_run: bool) -> None:
+    """Raises `ConfigError` for --details without --dry-run."""
+    if details and not dry_run:
+        raise ConfigError("--details needs --dry-run: it adds estimates to the plan")
 
 
 @dataclass(frozen=True)

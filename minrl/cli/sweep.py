@@ -11,6 +11,7 @@ from minrl.cli.option_groups import options_to_kwargs, with_option_groups
 from minrl.cli.options import (
     AcceptEdit,
     DryRun,
+    DryRunDetails,
     Follow,
     LocationOptions,
     PermissionOptions,
@@ -19,6 +20,7 @@ from minrl.cli.options import (
     SchedulingOptions,
     SweepOverrideOptions,
     SweepSettings,
+    check_details_option,
 )
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
@@ -111,6 +113,7 @@ def sweep_command(
     file: SweepFileArgument = None,
     settings: SweepSettings = None,
     dry_run: DryRun = False,
+    details: DryRunDetails = False,
     rehearse: Rehearse = False,
     *,
     changing: SweepOverrideOptions,
@@ -125,7 +128,8 @@ def sweep_command(
     """Train every variant of a sweep file with every seed.
 
     [bold]minrl sweep demo[/]                                     run a built-in sweep
-    [bold]minrl sweep my_ablation.yaml --dry-run[/]               list the trials and what they need
+    [bold]minrl sweep my_ablation.yaml --dry-run[/]               list the trials and their time
+    [bold]minrl sweep my_ablation.yaml --dry-run --details[/]     also memory, power and a prompt
     [bold]minrl sweep my_ablation.yaml --dry-run --machine 8xH100[/]
     [bold]minrl sweep my_ablation.yaml --rehearse[/]              a smoke test on this machine
     [bold]minrl sweep paper --seeds 0-2 trainer.steps=20[/]       change a sweep without editing it
@@ -147,6 +151,7 @@ def sweep_command(
     from minrl.api.sweeping import SweepRequest, run_rehearsal, run_sweep
     from minrl.sweeps.file.changes import SweepChanges
 
+    check_details_option(details, dry_run)
     if file is None:
         print_built_in_sweeps()
         return
@@ -162,7 +167,7 @@ def sweep_command(
     if dry_run:
         from minrl.cli.dry_run import print_sweep_plan
 
-        print_sweep_plan(request.build_submission(), open_console(), request.machine)
+        print_sweep_plan(request.build_submission(), open_console(), request.machine, details)
         return
     _, exit_code = run_sweep(request)
     if exit_code:

@@ -7,7 +7,14 @@ from typing import Annotated
 import typer
 
 from minrl.cli.option_groups import options_to_kwargs, with_option_groups
-from minrl.cli.options import DryRun, LocationOptions, PermissionOptions, SchedulingOptions
+from minrl.cli.options import (
+    DryRun,
+    DryRunDetails,
+    LocationOptions,
+    PermissionOptions,
+    SchedulingOptions,
+    check_details_option,
+)
 
 
 @with_option_groups
@@ -24,6 +31,7 @@ def tune_command(
     ] = None,
     seeds: Annotated[str, typer.Option(help="Seeds for tuning, which the sweep file must not have.")] = "1000-1001",
     dry_run: DryRun = False,
+    details: DryRunDetails = False,
     *,
     scheduling: SchedulingOptions,
     location: LocationOptions,
@@ -47,10 +55,11 @@ def tune_command(
     from minrl.core.terminal import open_console
     from minrl.sweeps.studies.tuning.grid import parse_tuning_values
 
+    check_details_option(details, dry_run)
     request = SweepRequest(file=file, may_ask=True, **options_to_kwargs(scheduling, location, consent))
     values = parse_tuning_values(over) if over else None
     if dry_run:
-        print_sweep_plan(build_tuning_submission(request, values, seeds), open_console())
+        print_sweep_plan(build_tuning_submission(request, values, seeds), open_console(), details=details)
         return
     *_, exit_code = run_tuning(request, values, seeds)
     if exit_code:

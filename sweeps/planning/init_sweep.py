@@ -168,6 +168,6 @@ def _print_next_commands(
         commands.append(f"minrl sweep {quoted} --rehearse")
     if pilot_file is not None:
         commands.append(f"minrl sweep {shlex.quote(str(pilot_file))}")
-        commands.append(f"minrl sweep {quoted} --dry-run    # reads the pilot: is the study worth running?")
+        commands.append(f"minrl sweep {quoted} --dry-run --details    # reads the pilot: is the study worth running?")
     commands += [f"minrl sweep {quoted}", f"minrl figures {spec.name}"]
     console.print("\nnext:\n" + "\n".join(f"  {command}" for command in commands), soft_wrap=True)

@@ -74,7 +74,7 @@ def test_the_sweeps_of_the_examples_pass_their_dry_run(file: Path, minrl, tmp_pa
             for b in range(20)
         ]
         (tmp_path / "asdiv.jsonl").write_text("\n".join(map(json.dumps, rows)))
-    done = minrl("sweep", file.name, "--dry-run")
+    done = minrl("sweep", file.name, "--dry-run", "--details")
     assert done.returncode == 0, done.stderr
 
 

@@ -39,7 +39,13 @@ def test_ray_and_workers_finish(command, minrl_process, write_spec, runs_dir, st
 
 def test_dry_runs_and_added_seeds(minrl, write_spec, recorded_here, broken):
     file = str(write_spec(variants=GRPO))
-    for options in ("", "--add-seeds 1 --dry-run", "--dry-run --machine 8xH100", "--add-seeds 1"):
+    for options in (
+        "",
+        "--add-seeds 1 --dry-run",
+        "--dry-run --machine 8xH100",
+        "--add-seeds 1 --dry-run --details",
+        "--add-seeds 1",
+    ):
         assert_warns_once(minrl("sweep", file, "--offline", *options.split()))
     assert [row.state for row in read_ledger(recorded_here / "small")] == [TrialState.done] * 2
 

@@ -83,6 +83,7 @@ def print_machine_plan(
     concurrency: int | None,
     price: GpuPrice | None,
     console: Console,
+    shows_disk: bool = True,
 ) -> dict[TrialEstimate, list[str]]:
     """Prints what the trials need on `machine`, how many run at a time, and how long the `remaining` ones take.
 
@@ -126,8 +127,9 @@ def print_machine_plan(
         f", up to {min(trials_per_gpu, num_parallel)} on each GPU" if min(trials_per_gpu, num_parallel) > 1 else ""
     )
     console.print(f"{machine}: {num_parallel} of {len(trials)} trials run at a time{per_gpu_text}")
-    if remaining:
+    if remaining and shows_disk:
         print_disk_needs(remaining, grouped, min(num_parallel, len(remaining)), console)
+    if remaining:
         _print_time_and_cost(
             [_with_machine_accelerator(machine, trial) for trial in remaining],
             grouped,

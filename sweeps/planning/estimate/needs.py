@@ -28,10 +28,15 @@ if TYPE_CHECKING:
 
 
 def print_memory_needs(
-    trials: Sequence[PlannedTrial], missing: Sequence[str], console: Console, machine: MachineSpec | None = None
+    trials: Sequence[PlannedTrial],
+    missing: Sequence[str],
+    console: Console,
+    machine: MachineSpec | None = None,
+    shows_peak: bool = True,
 ) -> dict[TrialEstimate, list[str]]:
-    """Prints warnings about what does not fit and what is `missing` here, and the memory of a trial.
+    """Prints warnings about what does not fit and what is `missing` here, and what the disk and links must achieve.
 
+    shows_peak: also prints the memory of the largest trial.
     Returns the estimates (`group_variants_by_estimate`).
     """
     needs = {}
@@ -50,11 +55,12 @@ def print_memory_needs(
     for text in missing:
         print_warning(f"not on this machine: {text}", console)
     print_setting_warnings(trials, console)
-    if needs:
+    if needs and shows_peak:
         largest = max(needs, key=lambda need: need.memory.peak)
         up_to = "up to " if len(needs) > 1 else ""
         where = f"on each {largest.accelerator}" if largest.accelerator else "of memory"
         console.print(f"a trial needs {up_to}{format_byte_size(largest.memory.peak)} {where}")
+    if needs:
         for line in max((need.requirements for need in needs), key=len):  # they hardly differ between variants
             console.print(line, soft_wrap=True)
     return needs

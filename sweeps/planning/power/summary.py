@@ -1,4 +1,4 @@
-"""Prints what the seeds of a sweep can decide, for `minrl init` and the dry run."""
+"""Prints what the seeds of a sweep can decide, for `minrl init` and `--dry-run --details`."""
 
 from __future__ import annotations
 
@@ -14,13 +14,12 @@ from minrl.analysis.claims.claims_file import PAPER_STATEMENTS, PILOT_SUFFIX, fo
 from minrl.analysis.measures.end_scores import STEADY_SCORE
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
-from minrl.analysis.statistics.means import ALPHA, MIN_UNITS, choose_inference_scope, estimate_mean
+from minrl.analysis.statistics.means import ALPHA
 from minrl.analysis.statistics.power import TARGET_POWER, min_detectable_difference
 from minrl.core import keys
 from minrl.core.text_table import align_columns
 from minrl.core.values import pluralize
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.estimate.needs import print_warning
 from minrl.sweeps.planning.power.noise import (
     SeedNoise,
     assume_seed_noise,
@@ -29,6 +28,7 @@ from minrl.sweeps.planning.power.noise import (
     measure_seed_noise,
 )
 from minrl.sweeps.planning.power.pilot import advise_after_pilot, describe_pilot, evaluate_pilot, explain_unusable_pilot
+from minrl.sweeps.planning.power.seeds import count_independent_seeds, has_enough_seeds, warn_if_too_few_seeds
 from minrl.sweeps.planning.power.statements import (
     CONTROL,
     MAX_STEPS,
@@ -54,14 +54,10 @@ def print_power_analysis(
     similar_runs: runs that may show the noise, best first.
     Returns those that it has used, or None if it assumes the noise.
     """
-    num_seeds = count_independent_seeds(trials)
-    if num_seeds < MIN_UNITS:
-        if len(spec.variants) > 1 or spec.axes:
-            print_warning(
-                f"{pluralize(num_seeds, 'seed')} cannot show any difference: a verdict needs at least {MIN_UNITS}",
-                console,
-            )
+    warn_if_too_few_seeds(spec, trials, console)
+    if not has_enough_seeds(trials):
         return None
+    num_seeds = count_independent_seeds(trials)
     noises, source, pilot_runs = _choose_noise(spec, trials, similar_runs)
     differences = [estimate_detectable_effect(noise, num_seeds, len(spec.variants)) for noise in noises]
     lines = [_describe_detectable_effect(num_seeds, differences), _describe_noise(spec, noises, source)]
@@ -69,13 +65,6 @@ def print_power_analysis(
         lines += _describe_prospects(spec, trials, noises, pilot_runs)
     console.print("\n".join(lines), soft_wrap=True, markup=False)
     return source
-
-
-def count_independent_seeds(trials: Sequence[PlannedTrial]) -> int:
-    """The independent units of a comparison: the seeds on all base models, or the base models if there are many."""
-    units = {(str(trial.identity.axes.get("model.base_seed")), trial.identity.seed) for trial in trials}
-    bases = [base for base, _ in units]
-    return estimate_mean(np.zeros(len(bases)), bases, choose_inference_scope(bases)).n
 
 
 def estimate_detectable_effect(noise: SeedNoise, num_seeds: int, variants: int) -> float:

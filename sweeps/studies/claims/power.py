@@ -1,4 +1,4 @@
-"""Estimates how many seeds decide the claims of a sweep, for `minrl sweep --dry-run`."""
+"""Estimates how many seeds decide the claims of a sweep, for `minrl sweep --dry-run --details`."""
 
 from __future__ import annotations
 

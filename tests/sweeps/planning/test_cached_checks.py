@@ -96,7 +96,7 @@ def test_a_second_dry_run_prints_the_same_without_pytorch(write_spec, model, tmp
     runs = []
     for lr in ("2e-5", "3e-5"):
         spec = write_spec(overrides=[*SETTINGS, "model.path=model", f"optim.lr={lr}"], variants=variants)
-        command = [sys.executable, "-X", "importtime", "-m", "minrl", "sweep", spec, "--dry-run"]
+        command = [sys.executable, "-X", "importtime", "-m", "minrl", "sweep", spec, "--dry-run", "--details"]
         runs.append(subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=True))
     assert runs[0].stdout.replace("2e-05", "3e-05") == runs[1].stdout
     assert [" torch\n" in run.stderr for run in runs] == [True, False]

@@ -133,7 +133,7 @@ def test_a_dry_run_shows_a_prompt_and_escapes_it(minrl: Minrl, write_spec: Write
     data.write_text("".join(json.dumps(row) + "\n" for row in rows))
     pytest.importorskip("math_verify", reason="needs Math-Verify")
     overrides = ["task=math", f"task.params.train={data}", "task.params.chat=false"]
-    code, printed = minrl("sweep", str(write_spec(overrides=overrides)), "--dry-run")
+    code, printed = minrl("sweep", str(write_spec(overrides=overrides)), "--dry-run", "--details")
     assert code == 0
     assert "[red]\\x1b[2J" in printed
     reference = printed.partition("reference answer:")[2].split()[0]

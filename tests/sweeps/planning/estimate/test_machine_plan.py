@@ -50,7 +50,7 @@ def test_it_shows_how_many_trials_run_at_a_time_and_how_long_all_take(minrl: Min
 
 def test_the_named_machine_replaces_the_scale_s_own(minrl: Minrl, write_spec: WriteSpec) -> None:
     spec = write_spec(overrides=ON_A_GPU, resources={"gpus": 1})
-    assert "of one h200-141gb" in plan(minrl, spec, "8xH200")
+    assert "on each h200-141gb" in plan(minrl, spec, "8xH200")
     assert "8 x h200-141gb: 1 of 2 trials run at a time" in plan(minrl, spec, "8xH200"), "concurrency: 1"
 
 
@@ -100,7 +100,8 @@ def test_an_unknown_machine_is_one_error(minrl: Minrl, write_spec: WriteSpec) ->
 @pytest.mark.parametrize(
     ("name", "mib", "options", "expected"),
     [
-        ("NVIDIA GeForce RTX 4090", 24564, [], "on each rtx4090-24gb"),
+        ("NVIDIA GeForce RTX 4090", 24564, ["--details"], "on each rtx4090-24gb"),
+        ("NVIDIA GeForce RTX 4090", 24564, [], "planned for this machine's GPU, NVIDIA GeForce RTX 4090"),
         ("NVIDIA GeForce RTX 4090", 24564, ["--machine", "1xH100"], "on each h100-80gb"),
         ("Unknown", 24564, [], "and fits"),
         ("Unknown", 512, [], "does not fit"),

@@ -93,7 +93,7 @@ def test_a_dry_run_of_a_gpu_scale_says_what_it_needs_and_what_this_machine_lacks
     overrides = ["model=qwen2_5_math_1_5b", "model.path=nobody/has-this-model", "resources.accelerator=a10g-24gb"]
     spec = write_spec(scale="small", overrides=overrides)
     before = set(tmp_path.rglob("*"))
-    code, output = minrl("sweep", str(spec), "--dry-run")
+    code, output = minrl("sweep", str(spec), "--dry-run", "--details")
     assert code == 0, output
     assert "1.544 G" in output  # parameters, counted on the meta device
     assert "of one a10g-24gb" in output

@@ -24,5 +24,5 @@ def test_the_range_covers_all_claims() -> None:
 
 @pytest.mark.long
 def test_the_dry_run_of_a_built_in_sweep_knows_runs_of_it(minrl: Minrl, write_spec: Callable[..., Path]) -> None:
-    assert "finished runs of group_size" in minrl("sweep", "group_size", "--dry-run")[1]
-    assert "finished runs of" not in minrl("sweep", str(write_spec()), "--dry-run")[1]
+    assert "finished runs of group_size" in minrl("sweep", "group_size", "--dry-run", "--details")[1]
+    assert "finished runs of" not in minrl("sweep", str(write_spec()), "--dry-run", "--details")[1]
