@@ -33,7 +33,8 @@ SMALL_BASE = [setting for setting in SMALL if setting.startswith(("model.", "tas
 ADDED_ARGUMENTS = {"sweep": ["--dry-run"], "tune": ["--dry-run"], "train": [*SMALL, "--offline"], "base": SMALL_BASE}
 # These need a server, a download, a running sweep or other processes. The tests of their commands run them.
 ONLY_PARSED = re.compile(
-    r"://|wandb:|/shared/|smollm2_135m|--rehearse|prepare paper_small$|^minrl (?:ui|audit|reevaluate|stop)\b"
+    r"://|wandb:|/shared/|smollm2_135m|--rehearse|--slurm -- |prepare paper_small$"
+    r"|^minrl (?:ui|audit|reevaluate|stop)\b"
 )
 # These read trained trials or large archives, or draw figures. All others run in the fast tests.
 SLOW_COMMANDS = "report dashboard figures explain claims literature export status logs note doctor sync evaluate"
