@@ -75,8 +75,8 @@ def submit_command(
     [bold]minrl submit my.yaml --slurm --dry-run[/]      print the job script
     [bold]minrl submit my.yaml --address http://head:8265 --runs-dir /shared/runs[/]
 
-    The options of `minrl sweep` work, for example --add-seeds 5-9. Submit again to
-    resume, or to change the running sweep.
+    The options of `minrl sweep` work, such as --add-seeds 5-9 and --allow-command.
+    Submit again to resume, or to change the running sweep.
 
     Slurm's jobs ask for the resources of a trial, and requeue themselves until the
     sweep has ended. --concurrency sets their number. A Ray cluster gets the sweep
@@ -91,11 +91,11 @@ def submit_command(
         arguments = [file, *context.args, *([] if runs_dir is None else [f"--runs-dir={runs_dir}"])]
         if source is not None and source.name == "COMMANDLINE":
             arguments.append(f"--address={address}")
-        sweep_dir = submit_from_arguments(arguments, context.meta[AFTER_DASHES_KEY])
-        if wait and sweep_dir is not None:
-            logs_command(sweep_dir.name, runs_dir=sweep_dir.parent)
+        submit_from_arguments(arguments, context.meta[AFTER_DASHES_KEY], bool(wait))
     elif address is None:
-        raise ConfigError("where should the sweep run? Add --slurm, or the --address of a Ray cluster")
+        typos = [word for word in context.args if word.startswith("--sl")]
+        problem = f"unknown option {typos[0]}" if typos else "no cluster is named"
+        raise ConfigError(f"{problem}: add --slurm, or the --address of a Ray cluster")
     elif runs_dir is None:
         raise ConfigError("--address needs --runs-dir: name a folder that all nodes share, such as /shared/runs")
     else:

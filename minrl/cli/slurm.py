@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -22,17 +21,26 @@ from minrl.cli.options import (
 )
 from minrl.cli.sweep import ExtraSeedOptions, SweepOptions
 from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.terminal import open_console
 from minrl.sweeps.file.changes import SweepChanges
+from minrl.sweeps.progress.logs import follow_logs
+from minrl.sweeps.running.activity import wait_for_runners, watch_sweep_activity
+from minrl.sweeps.running.preparation import Submission
+from minrl.sweeps.storage.shared_folder import SharedFolder
 
 
-def submit_from_arguments(arguments: Sequence[str], sbatch_options: Sequence[str]) -> Path | None:
-    """arguments: as after `minrl sweep`. Returns the sweep's folder; None after a dry run."""
+def submit_from_arguments(arguments: Sequence[str], sbatch_options: Sequence[str], waits: bool) -> None:
+    """arguments: as after `minrl sweep`. waits: whether to show the jobs' output, and to exit as `minrl sweep` does."""
     app = make_typer_app()
     app.command(context_settings={"ignore_unknown_options": True})(_submit_command)
     command = typer.main.get_command(app)
     with command.make_context("minrl submit", list(arguments), obj=sbatch_options) as context:
-        sweep_dir: Path | None = command.invoke(context)
-    return sweep_dir
+        submission: Submission | None = command.invoke(context)
+    if waits and submission is not None:
+        shared, console = SharedFolder(submission.sweep_dir), open_console()
+        for text in follow_logs(shared, watch_sweep_activity(shared)):
+            console.print(text, end="", soft_wrap=True)
+        raise typer.Exit(wait_for_runners(submission, shared))
 
 
 @with_option_groups
@@ -49,17 +57,15 @@ def _submit_command(
     location: LocationOptions,
     reporting: ReportingOptions,
     consent: PermissionOptions,
-) -> Path | None:
+) -> Submission | None:
     for word in (file, *(settings or ())):
         if word.startswith("-"):
             name = word.partition("=")[0]
-            known = [flag for option in context.command.params for flag in option.opts if flag[:4] == name[:4]]
-            raise ConfigError(
-                f"unknown option {name}{did_you_mean(name, known)}: write the options of sbatch after --, "
-                "as in `minrl submit FILE --slurm -- --time=8:00:00`"
-            )
+            known = [flag for option in context.command.params for flag in option.opts if flag[:6] == name[:6]]
+            advice = ": write the options of sbatch after --, as in `minrl submit FILE --slurm -- --time=8:00:00`"
+            raise ConfigError(f"unknown option {name}{did_you_mean(name, known) or advice}")
     changes = SweepChanges.from_options(settings, changing.scale, changing.seeds, changing.variants)
     values = options_to_kwargs(options, more_seeds, scheduling, location, reporting, consent)
     request = SweepRequest(file=file, changes=changes, may_ask=True, **values)
     submission = submit_slurm_sweep(request, context.obj, dry_run)
-    return None if dry_run else submission.sweep_dir
+    return None if dry_run else submission

@@ -18,6 +18,7 @@ _QUEUE_FIELDS = (
     "ArrayJobID",
     "RestartCnt",
     "UserID",
+    "UserName",
     "State",
     "NodeList",
     "Reason",
@@ -60,6 +61,7 @@ class QueuedJob:
     label: str
     attempt: JobAttempt
     user_id: int
+    user_name: str
     state: str
     nodes: str
     reason: str
@@ -132,6 +134,7 @@ def _parse_job(values: Mapping[str, str]) -> QueuedJob:
         label=values["JobArrayID"],
         attempt=JobAttempt(values["JobID"], values["ArrayJobID"], int(values["RestartCnt"])),
         user_id=int(values["UserID"]),
+        user_name=values["UserName"],
         state=values["State"],
         nodes=values["NodeList"],
         reason=values["Reason"],

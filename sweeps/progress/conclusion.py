@@ -22,7 +22,8 @@ from minrl.sweeps.progress.table import (
     format_state_counts,
     print_trial_details,
 )
-from minrl.sweeps.storage.slurm_jobs import list_job_scripts
+from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.slurm_jobs import list_job_scripts, read_stop_time
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config.run_names import append_final_problem_count
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
@@ -67,7 +68,8 @@ def print_sweep_summary(
     num_left = sum(row.state not in FINISHED_STATES for row in rows)
     again = "submit the sweep again" if is_job else "run the same command again"
     if stop.exit_code is not None:
-        unless = ", unless this job is requeued" if is_job else ""
+        by_scheduler = is_job and read_stop_time(SharedFolder(rows[0].path.parent)) is None
+        unless = ", unless this job is requeued" if by_scheduler else ""
         console.print(f"stopped with {num_left} of {len(rows)} trials left: {again} to resume{unless}")
     elif stop.over_budget and num_left:
         console.print(f"the budget is used up with {num_left} of {len(rows)} trials left: {again} to resume")

@@ -74,6 +74,7 @@ def _is_output_in_folder(folder: Path) -> bool:
 def follow_logs(shared: SharedFolder, is_running: Callable[[], bool]) -> Iterator[str]:
     """Yields all logs, oldest first, and then their new text while the sweep runs. A heading names each log."""
     offsets: dict[str, int] = {}
+    is_explained = False
     last_name = None
     while True:
         was_running = is_running()
@@ -85,10 +86,11 @@ def follow_logs(shared: SharedFolder, is_running: Callable[[], bool]) -> Iterato
             offsets[name] = offset + num_bytes
             yield text if name == last_name else f"==> {name} <==\n{text}"
             last_name = name
+        if not offsets and not is_explained and list_job_scripts(shared.path):
+            is_explained = True
+            yield f"{shared.path.name} has no log yet, because none of its Slurm jobs has started: see `minrl status`\n"
         if not was_running:
-            if not offsets and list_job_scripts(shared.path):
-                yield f"{shared.path.name} has no log yet, because none of its Slurm jobs has started\n"
-            elif not offsets:
+            if not offsets and not is_explained:
                 yield f"{shared.path.name} has no log of its own: see log.txt in the folders of its trials\n"
             return
         time.sleep(POLL_S)

@@ -32,6 +32,7 @@ from minrl.sweeps.storage.presence import WAITING_FILE
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import (
     describe_slurm_jobs,
+    has_work_for_jobs,
     list_sweep_jobs,
     read_stop_time,
 )
@@ -41,7 +42,7 @@ SLURM_POLL_S = 15.0
 
 
 def watch_sweep_activity(shared: SharedFolder) -> Callable[[], bool]:
-    """A function that says whether the sweep runs, or has Slurm jobs that wait. It asks Slurm only now and then."""
+    """A function that returns whether the sweep runs, or has Slurm jobs that will train it. It seldom asks Slurm."""
     has_jobs, asked_at = False, -math.inf
 
     def is_active() -> bool:
@@ -51,7 +52,8 @@ def watch_sweep_activity(shared: SharedFolder) -> Callable[[], bool]:
         if time.monotonic() - asked_at > SLURM_POLL_S:
             asked_at = time.monotonic()
             with suppress(SlurmError):  # the last answer stays
-                has_jobs = bool(list_sweep_jobs(shared, with_ending=True))
+                jobs = list_sweep_jobs(shared, with_ending=True)
+                has_jobs = any(not job.is_waiting for job in jobs) or (bool(jobs) and has_work_for_jobs(shared))
         return has_jobs
 
     return is_active

@@ -55,7 +55,9 @@ def main(arguments: Sequence[str]) -> int:
     from minrl.sweeps.slurm.requeuing import JobProgress
 
     restart = f", restart {attempt.restarts}" if attempt.restarts else ""
-    print(f"Slurm job {attempt.job_id} on {os.environ.get('SLURM_JOB_NODELIST')}{restart}", flush=True)
+    task = os.environ.get("SLURM_ARRAY_TASK_ID")
+    label = f"{attempt.array_id}_{task} (id {attempt.job_id})" if task else attempt.job_id
+    print(f"Slurm job {label} on {os.environ.get('SLURM_JOB_NODELIST')}{restart}", flush=True)
     # Jobs on different nodes would collide in a cache in the shared home folder.
     os.environ.setdefault("TRITON_CACHE_DIR", os.path.join(tempfile.gettempdir(), f"minrl-triton-{os.getuid()}"))
     progress = JobProgress(*_parse_sweep_arguments(arguments[1:]), attempt)

@@ -8,11 +8,16 @@ from pathlib import Path
 from minrl.core.files import read_json, write_json
 from minrl.core.slurm import JobAttempt
 from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
-from minrl.sweeps.planning.submissions import read_submissions
 from minrl.sweeps.running.locks import lock_submissions
 from minrl.sweeps.slurm.roles import find_job_sweep
 from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.sweeps.storage.slurm_jobs import SLURM_DIR, cancel_waiting_jobs, list_sweep_jobs, read_stop_time
+from minrl.sweeps.storage.slurm_jobs import (
+    SLURM_DIR,
+    cancel_waiting_jobs,
+    has_work_for_jobs,
+    list_sweep_jobs,
+    read_stop_time,
+)
 
 PROGRESS_DIR = f"{SLURM_DIR}/progress"  # in the sweep's folder, with a file for each job
 MAX_STALLED_ATTEMPTS = 3  # time limits in a row
@@ -52,7 +57,7 @@ class JobProgress:
         """Takes the sweep's waiting jobs out of the queue if nothing is left to train. Raises `SlurmError`."""
         if (shared := self._find_sweep()) is not None:
             with lock_submissions(shared.path):
-                if _is_finished(shared):  # a requeued job may still have to send the results
+                if not has_work_for_jobs(shared):  # a requeued job may still have to send the results
                     jobs = [job for job in list_sweep_jobs(shared) if not job.attempt.restarts]
                     cancel_waiting_jobs(jobs, shared.path)
 
@@ -82,13 +87,3 @@ def _read_steps(shared: SharedFolder) -> dict[str, int]:
 
 def _keep_highest(steps: dict[str, int], other: dict[str, int]) -> dict[str, int]:
     return {name: max(steps.get(name, 0), other.get(name, 0)) for name in steps | other}
-
-
-def _is_finished(shared: SharedFolder) -> bool:
-    states = {row.path.name: row.state for row in read_ledger(shared.path)}
-    return all(
-        states.get(name) in FINISHED_STATES
-        for record in read_submissions(shared.path, limit=1)
-        for name, trial in record.trials.items()
-        if trial.is_selected
-    )

@@ -42,9 +42,11 @@ _REJECTED_OPTIONS = {
     ("--wrap",): "minrl writes the job script",
     ("--chdir", "-D"): "jobs run in the folder in which you submit",
     ("--wait", "-W"): "write it before the --",
+    ("--dry-run",): "write it before the --",
     ("--test-only",): "write --dry-run before the --",
     ("--clusters", "-M"): "minrl could not find these jobs again: set SLURM_CLUSTERS instead",
 }
+_START_CONDITIONS = ("--hold", "-H", "--begin", "-b", "--dependency", "-d", "--deadline")
 _SIZE_PATTERN = re.compile(r"(\d+)nodes-(\d+)cpus-(\d+)gpus")
 
 
@@ -63,11 +65,21 @@ class SbatchOptions(tuple[str, ...]):
                     value = word.removeprefix(prefix)
         return value
 
+    def without_start_conditions(self) -> SbatchOptions:
+        """Without options such as ``--hold`` and ``--dependency``, which are meant for one submission."""
+        kept, is_dropped = [], False
+        for word in self:
+            if word.startswith("-"):  # other words are values of the option before them
+                is_dropped = SbatchOptions([word]).find_value(*_START_CONDITIONS) is not None
+            if not is_dropped:
+                kept.append(word)
+        return SbatchOptions(kept)
+
     def check(self) -> None:
         """Raises `ConfigError` for what would not start the sweep's jobs."""
         for names, advice in _REJECTED_OPTIONS.items():
             if self.find_value(*names) is not None:
-                raise ConfigError(f"sbatch's option {names[0]} is not supported: {advice}")
+                raise ConfigError(f"{names[0]} is not supported among sbatch's options: {advice}")
         if (nodes := self.find_value("--nodes", "-N")) is not None and not (nodes.isdecimal() and int(nodes)):
             raise ConfigError(f"--nodes={nodes}: write one number of nodes, such as --nodes=2")
         for previous, word in zip(("", *self), self, strict=False):
@@ -113,7 +125,8 @@ class JobScript:
     @property
     def file(self) -> Path:
         """Jobs with the same file have the same script and options, and the same user."""
-        digest = hashlib.sha256(ascii((self.text, self.options, os.getuid())).encode()).hexdigest()
+        options = self.options.without_start_conditions()
+        digest = hashlib.sha256(ascii((self.text, options, os.getuid())).encode()).hexdigest()
         return self.sweep_dir / SCRIPTS_DIR / f"{self.size}-{digest[:8]}.sh"
 
     def build_command(self, num_jobs: int) -> list[str]:

@@ -9,6 +9,7 @@ import tempfile
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 from rich.console import Console
 
@@ -65,8 +66,9 @@ def check_sbatch(options: Sequence[str], must_exist: bool) -> None:
 def submit_to_slurm(submission: Submission, sbatch_options: Sequence[str], console: Console) -> None:
     """Submits a sweep that is `by_slurm`. Raises `ConfigError` first if it, its store or the options are wrong."""
     shared, previous = SharedFolder(submission.sweep_dir), read_plan(submission.sweep_dir)
+    submission, options = _recall_options(submission, SbatchOptions(sbatch_options), console)
     trials = plan_and_check(submission, console)
-    script = _choose_job_script(submission, trials, _choose_options(submission, sbatch_options, console), console)
+    script = _choose_job_script(submission, trials, options, console)
     _reject_other_driver(shared)
     check_mlflow_store(submission, console)
     plan = print_plan(submission, trials, previous, console)
@@ -74,7 +76,8 @@ def submit_to_slurm(submission: Submission, sbatch_options: Sequence[str], conso
         jobs = list_sweep_jobs(shared)
         is_running = is_sweep_running(shared)
         record, trials = record_submission(submission, plan, shared, console, has_runners=is_running or bool(jobs))
-        write_json(submission.sweep_dir / _get_options_file(), {"options": script.options})
+        kept_options = {"options": options.without_start_conditions(), "concurrency": submission.concurrency}
+        write_json(_get_options_file(submission), kept_options)
         selected = [trial for trial in trials if record.trials[trial.directory].is_selected]
         changes = plan_job_changes(submission, selected, script, jobs)
         if changes.num_new and not is_running:  # a runner sends each new plan itself
@@ -88,8 +91,8 @@ def submit_to_slurm(submission: Submission, sbatch_options: Sequence[str], conso
 
 def print_slurm_plan(submission: Submission, sbatch_options: Sequence[str], console: Console) -> None:
     """Prints what `submit_to_slurm` would do, with the job script."""
+    submission, options = _recall_options(submission, SbatchOptions(sbatch_options), console)
     trials = plan_and_check(submission, console)
-    options = _choose_options(submission, sbatch_options, console)
     script = _choose_job_script(submission, trials, options, console, is_dry_run=True)
     print_plan(submission, trials, read_plan(submission.sweep_dir), console)
     jobs: list[QueuedJob] = []
@@ -116,19 +119,34 @@ def _reject_other_driver(shared: SharedFolder) -> None:
 # --- the script -------------------------------------------------------------------------------------------------------
 
 
-def _get_options_file() -> str:
-    return f"{SLURM_DIR}/options-{os.getuid()}.json"
+def _get_options_file(submission: Submission) -> Path:
+    return submission.sweep_dir / SLURM_DIR / f"options-{os.getuid()}.json"
 
 
-def _choose_options(submission: Submission, given: Sequence[str], console: Console) -> SbatchOptions:
-    """Without any, those of this user's last submission apply again."""
-    options = SbatchOptions(given)
-    file = submission.sweep_dir / _get_options_file()
-    with suppress(FileNotFoundError, ValueError):
-        if not given and file.stat().st_uid == os.getuid() and (options := SbatchOptions(read_json(file)["options"])):
-            console.print(escape_unprintable(f"sbatch's options, as before: {shlex.join(options)}"), soft_wrap=True)
+def _recall_options(
+    submission: Submission, options: SbatchOptions, console: Console
+) -> tuple[Submission, SbatchOptions]:
+    """Without sbatch's options or a concurrency, those of this user's last submission apply again. Prints that."""
+    file = _get_options_file(submission)
+    try:
+        earlier = read_json(file) if file.stat().st_uid == os.getuid() else {}
+    except (FileNotFoundError, ValueError):
+        earlier = {}
+    earlier_options = SbatchOptions(earlier.get("options", ()))
+    lines = []
+    if earlier_options and not options:
+        options = earlier_options
+        lines.append(f"sbatch's options, as before: {shlex.join(options)}")
+    elif not set(earlier_options) <= set(options):
+        lines.append(f"your options for sbatch replace all earlier ones: {shlex.join(earlier_options)}")
+    is_set_by_file = submission.resumes is None and submission.spec.concurrency is not None
+    if earlier.get("concurrency") and not submission.concurrency and not is_set_by_file:
+        submission = replace(submission, concurrency=earlier["concurrency"])
+        lines.append(f"--concurrency {submission.concurrency}, as before")
+    for line in lines:
+        console.print(escape_unprintable(line), soft_wrap=True)
     options.check()
-    return options
+    return submission, options
 
 
 def _choose_job_script(
@@ -151,7 +169,7 @@ def _choose_job_script(
         else:
             return script
     script, first_error = rejected[0]
-    message = f"Slurm accepts no job with {_describe_size(script.size)} ({first_error})"
+    message = f"{first_error} (a job asks for {_describe_size(script.size)})"
     if shutil.which("sbatch") is None:
         message = "sbatch not found, so Slurm has not checked this script"
     if not is_dry_run:
@@ -180,7 +198,7 @@ def _test_script(script: JobScript) -> None:
 def plan_job_changes(
     submission: Submission, selected: Sequence[PlannedTrial], script: JobScript, jobs: Sequence[QueuedJob]
 ) -> JobChanges:
-    """Waiting jobs with another script are replaced. Running ones stay, unless they are too small for the trials."""
+    """Waiting jobs with another script are replaced. Running ones stay, unless they are too small or too many."""
     everything = replace(submission, selection=ALL_TRIALS)
     limit = 1 if script.size.uses_ray else submission.concurrency or submission.spec.concurrency or DEFAULT_MAX_JOBS
     num_wanted = min(limit, len(everything.list_trials_to_run(selected)))
@@ -194,7 +212,7 @@ def plan_job_changes(
         if job.is_waiting:
             is_kept = job.script == str(script.file) and len(kept) < num_wanted
         else:
-            is_kept = size is not None and size.can_replace(script.size)
+            is_kept = size is not None and size.can_replace(script.size) and len(kept) < limit
         (kept if is_kept else outdated).append(job)
     return JobChanges(kept, outdated, max(0, num_wanted - len(kept)))
 
@@ -230,7 +248,7 @@ def _describe_job_changes(changes: JobChanges, script: JobScript, job_id: str | 
     """job_id: None in a dry run."""
     parts = []
     if changes.num_new:
-        verb, suffix = ("would queue", "") if job_id is None else ("queued", f" as {job_id}")
+        verb, suffix = ("would queue", "") if job_id is None else ("queued", f" (id {job_id})")
         parts.append(f"{verb} {pluralize(changes.num_new, 'job')} with {_describe_size(script.size)}{suffix}")
     if changes.kept:
         parts.append(f"{pluralize(len(changes.kept), 'earlier job')} will follow this submission")

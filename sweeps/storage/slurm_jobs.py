@@ -19,7 +19,8 @@ from typing import Any
 from minrl.core.slurm import JobAttempt, QueuedJob, SlurmError, list_queued_jobs, run_slurm_command
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated
-from minrl.sweeps.planning.submissions import SUBMISSION_KEY
+from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
+from minrl.sweeps.planning.submissions import SUBMISSION_KEY, read_submissions
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.storage.shared_folder import SharedFolder
 
@@ -85,6 +86,17 @@ def list_sweep_jobs(shared: SharedFolder, with_ending: bool = False) -> list[Que
     ]
 
 
+def has_work_for_jobs(shared: SharedFolder) -> bool:
+    """False if the sweep is stopped, or if the trials that the newest submission has selected are finished."""
+    states = {row.path.name: row.state for row in read_ledger(shared.path)}
+    return read_stop_time(shared) is None and any(
+        states.get(name) not in FINISHED_STATES
+        for record in read_submissions(shared.path, limit=1)
+        for name, trial in record.trials.items()
+        if trial.is_selected
+    )
+
+
 def has_queued_jobs(shared: SharedFolder) -> bool:
     """Whether jobs of `minrl submit` wait or run. False if Slurm cannot be asked, as in a copy of the runs folder."""
     with suppress(SlurmError):
@@ -104,6 +116,8 @@ def describe_slurm_jobs(jobs: Sequence[QueuedJob]) -> Iterator[str]:
     labels: dict[str, list[str]] = {}
     for job in sorted(jobs, key=lambda job: (job.is_waiting, len(job.label), job.label)):
         state = f"waiting ({job.reason})" if job.is_waiting else f"{job.state.lower()} on {job.nodes}"
+        if job.user_id != os.getuid():
+            state += f", submitted by {job.user_name}"
         labels.setdefault(state, []).append(job.label)
     for state, names in labels.items():
         noun = "job" if len(names) == 1 else "jobs"

@@ -17,6 +17,7 @@ from minrl.sweeps.storage.presence import stop_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import (
     cancel_waiting_jobs,
+    has_queued_jobs,
     has_used_slurm,
     list_sweep_jobs,
     mark_job_ending,
@@ -50,7 +51,7 @@ def _stop_sweep(shared: SharedFolder) -> str | None:
     name = shared.path.name
     # minrl may not know all jobs of a user's own script.
     may_have_jobs = has_used_slurm(shared) and any(row.state not in FINISHED_STATES for row in read_ledger(shared.path))
-    if not may_have_jobs and not list_runner_folders(shared):
+    if not may_have_jobs and not list_runner_folders(shared) and not has_queued_jobs(shared):
         return None
     record_stop(shared)  # first, so that a runner which is just starting sees either this or its stop file
     parts = [_cancel_slurm_jobs(shared)]
@@ -62,7 +63,7 @@ def _stop_sweep(shared: SharedFolder) -> str | None:
     elif list_runner_folders(shared):
         add_stop_line(shared.path / RUNNER_STOP_FILE)
         parts.append(f"{name} stops after the current steps")
-    advice = "submit the sweep again" if may_have_jobs else f"run `{command}` again"
+    advice = "submit the sweep again" if has_used_slurm(shared) else f"run `{command}` again"
     outcome = ", and ".join(filter(None, parts)) or f"no job will train {name}"
     return f"{outcome}: {advice} to resume"
 
@@ -78,7 +79,7 @@ def _cancel_slurm_jobs(shared: SharedFolder) -> str:
     except SlurmError as error:
         return escape_unprintable(f"waiting jobs stay in the queue, but will train nothing ({error})")
     num_left = sum(job.is_waiting for job in jobs) - num_cancelled
-    counts = {"cancelled": num_cancelled, "left to end at once": num_left}
+    counts = {"cancelled": num_cancelled, "of other users or scripts will train nothing": num_left}
     return ", ".join(f"{pluralize(count, 'waiting job')} {fate}" for fate, count in counts.items() if count)
 
 

@@ -115,6 +115,13 @@ def test_the_warning_leaves_time_to_train_and_to_save(grace_s, options, seconds)
     assert choose_warning_seconds(grace_s, SbatchOptions(options)) == seconds
 
 
+def test_conditions_for_the_start_are_not_remembered():
+    options = SbatchOptions(
+        ["-H", "-p", "gpu", "--dependency", "afterok:7", "--time=5", "-bnow+60", "--distribution=block"]
+    )
+    assert options.without_start_conditions() == ("-p", "gpu", "--time=5", "--distribution=block")
+
+
 def test_a_grace_beyond_the_time_limit_is_rejected():
     with pytest.raises(ConfigError, match="--time=10"):
         choose_warning_seconds(600, SbatchOptions(["--time=10"]))
@@ -132,6 +139,8 @@ def test_a_grace_beyond_the_time_limit_is_rejected():
         (["--slurm", "--storage", "s3://bucket"], "--storage"),
         (["--slurm", "--", "--array=1-3"], "--concurrency"),
         (["--slurm", "--", "--time=5", "trainer.steps=3"], "trainer.steps=3"),
+        (["--slrum"], "--slrum"),
+        (["--slurm", "--", "--dry-run"], "before the --"),
         (["--slurm", "--", "--nodes=2-4"], "--nodes=2-4"),
         (["--slurm"], "sbatch not found"),
     ],

@@ -63,7 +63,7 @@ def test_submitting_again_adds_only_the_missing_jobs(cluster):
     [first] = cluster.list_jobs()
     cluster.minrl(*SUBMIT)
     assert cluster.list_jobs() == [first]
-    cluster.minrl(*SUBMIT, "--add-seeds", "1-2")
+    cluster.minrl(*SUBMIT, "--add-seeds", "1-2", "--", "--hold")
     assert first in cluster.list_jobs()
     assert len(cluster.list_jobs()) == 3
     cluster.minrl("sweep", "my sweep.yaml", "--offline", "--add-seeds", "3")  # this node has no GPU
@@ -74,12 +74,43 @@ def test_submitting_again_adds_only_the_missing_jobs(cluster):
     cluster.minrl(*SUBMIT, "--concurrency=2", "--", "--hold", "--time=30")
     assert first not in cluster.list_jobs()
     assert len(cluster.list_jobs()) == 2
+    cluster.minrl(*SUBMIT)
+    assert len(cluster.list_jobs()) == 2
     (cluster.folder / "release").touch()
     cluster.run("scontrol", "release", cluster.list_jobs()[0])
     finish(cluster)  # the other job is needless by then
     assert sorted(read_starts(cluster.folder)) == ["0", "1", "2", "3"]
     cluster.minrl(*SUBMIT)
     assert not cluster.list_jobs()
+
+
+def test_a_lower_concurrency_ends_running_jobs(cluster):
+    write_sweep(cluster.folder, seeds=[0, 1])
+    cluster.minrl(*SUBMIT)
+    wait_for_starts(cluster, 2)
+    cluster.minrl(*SUBMIT, "--concurrency=1")
+    cluster.wait_until(lambda: len(cluster.list_jobs()) == 1)
+    finish(cluster)
+
+
+def test_waiting_has_the_sweeps_exit_code_and_ignores_a_colleagues_needless_jobs(cluster):
+    if cluster.user == "root":
+        pytest.skip("other users cannot read this Python")
+    cluster.run("sh", "-c", "chmod 2775 . && umask 002 && mkdir runs && touch starts release")
+
+    def minrl_as(user, *arguments):
+        return cluster.run("sh", "-c", 'umask 002 && exec minrl "$@"', "sh", *arguments, user=user, check=False)
+
+    assert minrl_as("user1", *SUBMIT, "--", "--hold").returncode == 0
+    assert "submitted by user1" in minrl_as("user2", "status", "small").stdout
+    assert minrl_as("user2", *SUBMIT, "--wait").returncode == 0
+    assert read_starts(cluster.folder) == ["0"]
+    assert len(cluster.list_jobs()) == 1
+    assert minrl_as("user1", "stop", "small").returncode == 0
+    assert not cluster.list_jobs()
+
+    (cluster.folder / "train.sh").write_text("exit 3")
+    assert minrl_as("user1", *SUBMIT, "--wait").returncode == 1
 
 
 def test_python_submits_and_waits_for_the_results(cluster):
