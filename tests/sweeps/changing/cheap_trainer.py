@@ -18,6 +18,7 @@ from dataclasses import replace
 import yaml
 
 from minrl.core.code_copy import read_from_copy
+from minrl.sweeps.file.spec import SPECS_DIR
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.running.job import ERROR_KEY, TrialRunner
 from minrl.trainer.custom_code.loading import import_custom_object
@@ -53,6 +54,8 @@ class Study:
         self.between_steps = lambda job: None
         self.is_running = False
         self.environment = {**os.environ, "PYTHONPATH": str(ROOT), "XDG_CACHE_HOME": str(folder / "cache")}
+        monkeypatch.delitem(sys.modules, "ideas", raising=False)  # an earlier test may have loaded the built-in one
+        monkeypatch.setattr("sys.path", [path for path in sys.path if path != str(SPECS_DIR)])
         monkeypatch.setattr("sys.dont_write_bytecode", True)
         monkeypatch.setattr("minrl.sweeps.ray_tune.starting._start_ray_early", lambda *_: nullcontext())
         monkeypatch.setattr("minrl.sweeps.run.BaseModelTraining", NoBases)
