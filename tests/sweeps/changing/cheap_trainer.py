@@ -55,7 +55,8 @@ class Study:
         self.is_running = False
         self.environment = {**os.environ, "PYTHONPATH": str(ROOT), "XDG_CACHE_HOME": str(folder / "cache")}
         monkeypatch.delitem(sys.modules, "ideas", raising=False)  # an earlier test may have loaded the built-in one
-        monkeypatch.setattr("sys.path", [path for path in sys.path if path != str(SPECS_DIR)])
+        specs = os.path.realpath(SPECS_DIR)
+        monkeypatch.setattr("sys.path", [path for path in sys.path if os.path.realpath(path) != specs])
         monkeypatch.setattr("sys.dont_write_bytecode", True)
         monkeypatch.setattr("minrl.sweeps.ray_tune.starting._start_ray_early", lambda *_: nullcontext())
         monkeypatch.setattr("minrl.sweeps.run.BaseModelTraining", NoBases)
