@@ -98,11 +98,12 @@ def has_work_for_jobs(shared: SharedFolder) -> bool:
 
 
 def has_queued_jobs(shared: SharedFolder) -> bool:
-    """Whether jobs of `minrl submit` wait or run. False if Slurm cannot be asked, as in a copy of the runs folder."""
+    """Whether a job will follow the next submission. False if Slurm cannot be asked, as in a copy of the runs folder.
+
+    A user's own script counts only while it waits. If it runs, it may be past minrl's command.
+    """
     with suppress(SlurmError):
-        return bool(list_job_scripts(shared.path)) and any(
-            is_queued_by_minrl(job, shared.path) for job in list_sweep_jobs(shared)
-        )
+        return any(job.is_waiting or is_queued_by_minrl(job, shared.path) for job in list_sweep_jobs(shared))
     return False
 
 

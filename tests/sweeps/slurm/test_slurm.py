@@ -188,6 +188,20 @@ def test_a_script_of_an_earlier_release_neither_submits_an_edit_nor_undoes_a_sto
     assert read_starts(cluster.folder) == ["0", "0", "1"]
 
 
+def test_the_login_node_submits_to_the_waiting_jobs_of_a_users_script(cluster):
+    (cluster.folder / "former.slurm").write_text(FORMER_SCRIPT)
+    (cluster.folder / "release").touch()
+    cluster.run("sbatch", "--hold", "--array=1-2", "former.slurm", "my sweep.yaml", "runs")
+    first, second = cluster.list_jobs()
+    cluster.run("scontrol", "release", first)
+    cluster.wait_until(lambda: cluster.list_jobs() == [second])
+    cluster.minrl("sweep", "my sweep.yaml", "--allow-command", "--offline", "--add-seeds=1")
+    assert read_starts(cluster.folder) == ["0"]
+    cluster.run("scontrol", "release", second)
+    finish(cluster)
+    assert read_starts(cluster.folder) == ["0", "1"]
+
+
 @pytest.mark.parametrize(("script", "option"), [("workers.slurm", "--array=1-2"), ("sweep.slurm", "--gpus-per-node=1")])
 def test_the_example_scripts_continue_after_their_time_limit(cluster, script, option):
     write_sweep(cluster.folder, seeds=[0, 1])
