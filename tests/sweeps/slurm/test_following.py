@@ -8,14 +8,17 @@ import time
 
 import pytest
 
+from minrl.core.addresses import default_tracking_uri
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.sweeps.planning.submissions import list_submission_files
 from minrl.sweeps.running.locks import SWEEP_LOCK_FILE, is_sweep_running
 from minrl.sweeps.storage.presence import PROCESS_FILE, WorkerLiveness, WorkerMonitor, WorkerPresence
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.trainer.records.owner import HEARTBEAT_TIMEOUT_S
+from minrl.trainer.records.tracking.store import connect_to_mlflow, prepare_mlflow_store
 from tests.ports import free_port
 from tests.sweeps.conftest import COMMAND, command_environment
+from tests.sweeps.slurm.cluster import FOLDER_NAME
 from tests.sweeps.slurm.conftest import read_starts, write_sweep
 
 ON_CPU = {"resources": {"cpus": 1}, "seeds": [0, 1]}
@@ -56,6 +59,16 @@ def test_a_silent_mlflow_stops_a_user_but_no_job(work, tmp_path):
     assert job.returncode == 0, job.stderr
     assert "does not answer" in job.stdout
     assert [row.state for row in read_ledger(tmp_path / "runs" / "small")] == [TrialState.done] * 2
+
+
+@pytest.mark.long
+def test_a_new_store_opens_in_a_folder_with_both_kinds_of_quotes(tmp_path, monkeypatch):
+    folder = tmp_path / FOLDER_NAME
+    folder.mkdir()
+    monkeypatch.chdir(folder)
+    uri = default_tracking_uri(folder / "runs")
+    prepare_mlflow_store(uri)
+    assert {experiment.name for experiment in connect_to_mlflow(uri).search_experiments()} == {"Default", "minrl"}
 
 
 @pytest.mark.parametrize(("silence_s", "is_running"), [(5, True), (HEARTBEAT_TIMEOUT_S + 5, False)])

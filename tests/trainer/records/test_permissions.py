@@ -24,7 +24,8 @@ def read_mode(path):
 
 def test_the_database(tmp_path, umask, monkeypatch):
     monkeypatch.setattr("mlflow.store.db.utils._initialize_tables", lambda engine: engine.connect().close())
-    monkeypatch.setattr("minrl.trainer.records.tracking.database._update_artifact_locations", lambda file: None)
+    for step in ("_add_default_experiment", "_update_artifact_locations"):  # they need the tables
+        monkeypatch.setattr(f"minrl.trainer.records.tracking.database.{step}", lambda file: None)
     prepare_database(tmp_path / "mlflow.db")
     assert read_mode(tmp_path / "mlflow.db") == 0o666 & ~umask
 
