@@ -34,7 +34,7 @@ def test_a_model_family_works_end_to_end(name, rank, minrl, write_spec, trained_
         return printed
 
     for_gpu = write_spec(scale="one_gpu", overrides=[*settings, "rollout.sleep=false"], variants=variants)
-    assert "GiB" in succeed("sweep", str(for_gpu), "--dry-run", "--machine", "1xH100")
+    assert "GiB" in succeed("sweep", str(for_gpu), "--dry-run", "--details", "--machine", "1xH100")
     file = str(write_spec(overrides=settings, variants=variants, retries=0))
     succeed("sweep", file, "--dry-run", "--details")
     succeed("sweep", file, "--rehearse", "--offline")
