@@ -16,7 +16,6 @@ from minrl.sweeps.planning.estimate.machine_plan import place_on_local_gpus, pri
 from minrl.sweeps.planning.estimate.needs import print_disk_needs, print_estimates, print_memory_needs, print_warning
 from minrl.sweeps.planning.estimate.totals import VariantsByEstimate, describe_gpu_cost
 from minrl.sweeps.planning.ledger import FINISHED_STATES
-from minrl.sweeps.planning.power.seeds import has_enough_seeds, warn_if_too_few_seeds
 from minrl.sweeps.planning.trials import (
     PlannedTrial,
     collect_base_model_configs,
@@ -43,6 +42,8 @@ def print_sweep_plan(
     machine: another machine than this one, such as ``8xH100``. Raises `ConfigError` if it is unknown.
     details: also prints the estimates of memory and disk space, the power analysis and an example prompt.
     """
+    from minrl.sweeps.planning.power.seeds import has_enough_seeds, warn_if_too_few_seeds  # they need NumPy
+
     target_machine = parse_machine(machine) if machine is not None else None
     missing: list[str] = []
     trials = submission.plan_trials(missing)

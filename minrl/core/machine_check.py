@@ -193,8 +193,6 @@ def find_small_shared_memory() -> Iterator[MachineFinding]:
 
 def read_free_bytes(folder: Path) -> float:
     """The free space for a folder, which need not exist. Infinite if its file system reports no size."""
-    if is_quota_used_up(folder):
-        return 0
     usage = shutil.disk_usage(_nearest_existing_folder(folder))
     return usage.free if usage.free or usage.total else float("inf")
 
@@ -202,7 +200,7 @@ def read_free_bytes(folder: Path) -> float:
 def is_quota_used_up(folder: Path) -> bool:
     """Whether the user's quota rejects a small file in a folder, which need not exist.
 
-    No portable call reports how much of a quota is left.
+    No portable call reports how much of a quota is left. This writes, so a dry run must not call it.
     """
     try:
         with tempfile.TemporaryFile(dir=_nearest_existing_folder(folder), prefix=".minrl-quota-") as file:
@@ -212,13 +210,6 @@ def is_quota_used_up(folder: Path) -> bool:
     except OSError as error:
         return error.errno == errno.EDQUOT
     return False
-
-
-def describe_free_space(folder: Path, free: float) -> str:
-    """A clause for messages. free: from `read_free_bytes`."""
-    if not free and is_quota_used_up(folder):
-        return f"your quota on the disk of {folder} is used up"
-    return f"the disk of {folder} has {format_bytes(free)} left"
 
 
 def is_same_disk(first: Path, second: Path) -> bool:

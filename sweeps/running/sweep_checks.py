@@ -9,7 +9,7 @@ from rich.console import Console
 
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.host import available_cores
-from minrl.core.machine_check import MachineFinding, raise_if_fatal
+from minrl.core.machine_check import MachineFinding, is_quota_used_up, raise_if_fatal
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
 from minrl.sweeps.planning.code import use_kept_code
@@ -48,6 +48,9 @@ def check_machine(
     trains_here = submission.is_worker or not list_live_workers(SharedFolder(submission.sweep_dir))
     findings = list(find_machine_problems(submission, trials)) if trains_here else []
     findings += [MachineFinding("missing", f"{submission.spec.source}: {text}") for text in missing]
+    if is_quota_used_up(submission.runs_dir):
+        text = f"your quota on the disk of {submission.runs_dir} is used up: free space, or choose another --runs-dir"
+        findings.append(MachineFinding("quota", text))
     warnings = raise_if_fatal(findings)
     if console is not None:
         for text in warnings:

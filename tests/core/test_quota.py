@@ -5,16 +5,15 @@ import os
 
 import pytest
 
-from minrl.core.machine_check import describe_free_space, read_free_bytes
+from minrl.core.machine_check import is_quota_used_up
 
 
 @pytest.mark.parametrize("code", [errno.EDQUOT, errno.EROFS, None])
-def test_only_a_quota_error_leaves_no_free_space(tmp_path, monkeypatch, code):
+def test_only_a_quota_error_counts(tmp_path, monkeypatch, code):
     def sync(_):
         if code:
             raise OSError(code, os.strerror(code))
 
     monkeypatch.setattr(os, "fsync", sync)
-    free = read_free_bytes(tmp_path / "runs")
-    assert (free == 0) == ("your quota" in describe_free_space(tmp_path / "runs", free)) == (code == errno.EDQUOT)
+    assert is_quota_used_up(tmp_path / "runs") == (code == errno.EDQUOT)
     assert not list(tmp_path.iterdir())

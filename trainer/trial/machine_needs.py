@@ -16,7 +16,6 @@ from minrl.core.host import read_host_memory
 from minrl.core.machine_check import (
     GIB,
     MachineFinding,
-    describe_free_space,
     find_small_shared_memory,
     format_bytes,
     is_same_disk,
@@ -160,8 +159,8 @@ def find_disk_shortage(
     if needed <= free:
         return
     text = (
-        f"training needs about {format_bytes(needed)}, and {describe_free_space(workload.runs_dir, free)}: "
-        "choose a larger one with --runs-dir"
+        f"training needs about {format_bytes(needed)}, and the disk of {workload.runs_dir} has {format_bytes(free)} "
+        "left: choose a larger one with --runs-dir"
     )
     with warn_on_error("the estimate of savings"):
         # Files that are already written may stay, so the advice does not count on their space.
@@ -234,8 +233,8 @@ def _find_hub_cache_shortage(download_bytes: float) -> Iterator[MachineFinding]:
     if download_bytes > free:
         yield MachineFinding(
             "cache",
-            f"the model's download needs about {format_bytes(download_bytes)}, and "
-            f"{describe_free_space(_hub_cache_dir(), free)}: choose a larger one with HF_HUB_CACHE",
+            f"the model's download needs about {format_bytes(download_bytes)}, and the disk of {_hub_cache_dir()} has "
+            f"{format_bytes(free)} left: choose a larger one with HF_HUB_CACHE",
             is_fatal=False,
         )
 

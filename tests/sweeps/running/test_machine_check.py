@@ -171,3 +171,10 @@ def test_a_setting_replaces_a_gpu_only_if_the_trial_can_run_with_it(machine, sta
     findings = list(find_setup_problems([compose(["resources.gpus=1", *settings])]))
     assert findings
     assert any(advice in finding.text for finding in findings) == is_given
+
+
+@pytest.mark.parametrize("is_used_up", [True, False])
+def test_a_quota_that_is_used_up_keeps_a_sweep_from_starting(minrl, write_spec, recorded_here, monkeypatch, is_used_up):
+    monkeypatch.setattr("minrl.sweeps.running.sweep_checks.is_quota_used_up", lambda folder: is_used_up)
+    exit_code, printed = minrl("sweep", str(write_spec()), "--offline")
+    assert (exit_code, "your quota" in printed) == (2 if is_used_up else 0, is_used_up)
