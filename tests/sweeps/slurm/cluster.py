@@ -86,6 +86,7 @@ class Cluster:
             assert jobs, "all jobs have ended"
             for job in jobs:
                 if job.endswith(" BeginTime"):
+                    time.sleep(3)  # a node rejects a job that starts within the second of its last end
                     self.run("scontrol", "update", f"job={job.split()[0]}", "StartTime=now", user="root", check=False)
             time.sleep(1)
 

@@ -16,6 +16,7 @@ from tests.sweeps.slurm.cluster import REQUEUED, start_cluster
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3000)]
 
+QUIET = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
 SERVER = "http://127.0.0.1:5000"  # the cluster has its own loopback
 # Grades in another process, and takes its death for a wrong answer. A step takes seconds until "hurry" exists.
 REWARD = """
@@ -51,7 +52,7 @@ def serve_mlflow(cluster):
     settings = ["MLFLOW_SERVER_ENABLE_JOB_EXECUTION=false", "MLFLOW_DISABLE_TELEMETRY=true"]
     command = ["python", "-m", "mlflow", "server", "--workers=1", "--backend-store-uri=sqlite:///server.db"]
     folder = cluster.root / "login"
-    server = cluster.start("env", f"--chdir={folder}", *settings, *command, stderr=subprocess.DEVNULL)
+    server = cluster.start("env", f"--chdir={folder}", *settings, *command, **QUIET)
     try:
         check = f"import urllib.request; urllib.request.urlopen('{SERVER}/health')"
         while cluster.run("python", "-c", check, check=False).returncode:
