@@ -91,6 +91,7 @@ def test_a_lower_concurrency_ends_running_jobs(cluster):
     cluster.minrl(*SUBMIT, "--concurrency=1")
     cluster.wait_until(lambda: len(cluster.list_jobs()) == 1)
     finish(cluster)
+    assert len(read_starts(cluster.folder)) == 3  # the job that stayed has resumed the other one's trial
 
 
 def test_waiting_has_the_sweeps_exit_code_and_ignores_a_colleagues_needless_jobs(cluster):
@@ -156,6 +157,8 @@ def test_a_preempted_job_continues(mode):
         cluster.preempt_all()
         wait_for_starts(cluster, 2)
         finish(cluster)
+        assert "PREEMPTED" in cluster.list_endings()
+        assert read_starts(cluster.folder) == ["0", "0"]
 
 
 def test_a_job_without_progress_is_not_requeued_for_ever(cluster):
