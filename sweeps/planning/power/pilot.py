@@ -16,6 +16,7 @@ from minrl.analysis.compare.more_seeds import MIN_USEFUL_POWER
 from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.measures.end_scores import STEADY_SCORE
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.methods import find_methods
 from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core import keys
 from minrl.sweeps.file.spec import MAX_LABEL_LENGTH, SweepSpec
@@ -65,9 +66,10 @@ def explain_unusable_pilot(spec: SweepSpec, runs: Runs) -> str:
     """Why these runs of a pilot allow no advice on the sweep; "" if they do."""
     plan = runs.plan or {}
     ended = runs.runs["variant"][runs.runs["state"].isin(keys.ENDED)].tolist()
-    if lacking := [variant for variant in PILOT_VARIANTS if ended.count(variant) < MIN_UNITS]:
+    labels = list(map(find_methods(runs, PILOT_VARIANTS).get_label, PILOT_VARIANTS))
+    if lacking := [label for label in labels if ended.count(label) < MIN_UNITS]:
         return f"The pilot needs {MIN_UNITS} finished seeds of {join_with_conjunction(lacking)}. Finish it first."
-    shared = [variant for variant in PILOT_VARIANTS if variant in spec.variants]
+    shared = [label for label in labels if label in spec.variants]
     if not has_same_settings(spec, plan) or any(plan["variants"][name] != list(spec.variants[name]) for name in shared):
         return f"The pilot had other settings than {spec.name}. Give both files the same, and run the pilot again."
     return ""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -13,6 +13,7 @@ from minrl.analysis.claims.catalogue import Claim
 from minrl.analysis.claims.claims_file import PAPER_STATEMENTS, PILOT_SUFFIX, format_claims_option
 from minrl.analysis.measures.end_scores import STEADY_SCORE
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.methods import match_configs
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.analysis.statistics.means import ALPHA
 from minrl.analysis.statistics.power import TARGET_POWER, min_detectable_difference
@@ -61,7 +62,7 @@ def print_power_analysis(
     noises, source, pilot_runs = _choose_noise(spec, trials, similar_runs)
     differences = [estimate_detectable_effect(noise, num_seeds, len(spec.variants)) for noise in noises]
     lines = [_describe_detectable_effect(num_seeds, differences), _describe_noise(spec, noises, source)]
-    if _is_paper_replication(spec):
+    if _is_paper_replication(spec, _find_paper_methods(spec, trials)):
         lines += _describe_prospects(spec, trials, noises, pilot_runs)
     console.print("\n".join(lines), soft_wrap=True, markup=False)
     return source
@@ -102,16 +103,24 @@ def _describe_noise(spec: SweepSpec, noises: Sequence[SeedNoise], source: Runs |
     return f"{text}, measured in {finished} of {source.sweep}{settings}."
 
 
-def _is_paper_replication(spec: SweepSpec) -> bool:
+def _find_paper_methods(spec: SweepSpec, trials: Sequence[PlannedTrial]) -> set[str]:
+    """The methods of the paper's statements that `minrl claims` will find. A custom trainer has only its labels."""
+    if spec.program is not None:
+        return set(spec.variants)
+    configs = {trial.identity.variant: trial.config for trial in trials}
+    return set(match_configs(configs, load_paper_statements().roles.values()).labels)
+
+
+def _is_paper_replication(spec: SweepSpec, methods: Collection[str]) -> bool:
     """Whether the sweep has the variants of all statements, or those of one and the paper's name or scale."""
-    is_testable = [not _list_missing_variants(spec, claim) for claim in load_paper_statements().claims]
+    is_testable = [not _list_missing_methods(methods, claim) for claim in load_paper_statements().claims]
     is_named = spec.name in PAPER_SWEEPS or spec.scale.startswith("paper_")
     return all(is_testable) or (is_named and any(is_testable))
 
 
-def _list_missing_variants(spec: SweepSpec, claim: Claim) -> list[str]:
-    variants = load_paper_statements().list_needed_variants(claim)
-    return [variant for variant in variants if variant not in (*spec.variants, UNTRAINED_VARIANT, CONTROL)]
+def _list_missing_methods(methods: Collection[str], claim: Claim) -> list[str]:
+    needed = load_paper_statements().list_needed_variants(claim)
+    return [method for method in needed if method not in (*methods, UNTRAINED_VARIANT, CONTROL)]
 
 
 def _describe_prospects(
@@ -145,11 +154,12 @@ def _tabulate_chances(
     if not all(is_length_covered(trial.config) for trial in trials):
         lengths = f"{MIN_STEPS} to {MAX_STEPS} steps of at least {MIN_BATCH} responses"
         return [f"The paper's statements get no chances: minrl assumes their effects only for {lengths}."], {}
-    catalogue, num_seeds = load_paper_statements().for_variants(spec.variants), count_independent_seeds(trials)
+    methods = _find_paper_methods(spec, trials)
+    catalogue, num_seeds = load_paper_statements().for_variants(methods), count_independent_seeds(trials)
     rows, lowest = [[*columns, "", "statement"]], {}
     for claim in catalogue.claims:
         statement = claim.statement.partition(":")[0].rstrip(".")
-        if missing := _list_missing_variants(spec, claim):
+        if missing := _list_missing_methods(methods, claim):
             rows.append([*("-" for _ in columns), str(claim.id), f"{statement} (needs {', '.join(missing)})"])
             continue
         chances = [

@@ -17,9 +17,11 @@ from minrl.analysis.runs.archive import load_built_in_runs
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.sweeps.planning.estimate.totals import forecast_sweep_totals
 from minrl.sweeps.planning.power.noise import SeedNoise, assume_seed_noise, measure_seed_noise
+from minrl.sweeps.planning.power.pilot import PILOT_VARIANTS
 from minrl.sweeps.planning.power.statements import load_paper_endpoints, load_paper_statements
 from minrl.sweeps.planning.power.summary import estimate_detectable_effect, print_power_analysis
 from minrl.sweeps.planning.trials import expand_to_trials
+from tests.analysis.simulated_sweeps import simulate_sweep
 
 
 @pytest.fixture(autouse=True)
@@ -86,6 +88,24 @@ def test_the_small_study_has_the_variants_of_its_statements_and_fits_its_budget(
     assert "minrl sweep paper_small_pilot.yaml" in printed
 
 
+def print_chances(spec, capsys):
+    print_power_analysis(spec, expand_to_trials(spec, missing=[]), [], Console())
+    return re.findall(r"(?m)^ +(\S.*?)  [1-4]  ", capsys.readouterr().out)
+
+
+def test_the_chances_depend_on_the_settings_of_variants_and_not_on_their_labels(capsys):
+    spec = replace(load_spec(find_sweep_file("paper_small")), seeds=(0, 1, 2))
+    chances = print_chances(spec, capsys)
+    assert len(chances) == 4
+    assert "-" not in "".join(chances)
+    renamed = {f"variant_{index}": settings for index, settings in enumerate(spec.variants.values())}
+    assert print_chances(replace(spec, variants=renamed), capsys) == chances
+    mislabelled = {**spec.variants, "raftpp": ("algorithm=rloo",)}
+    without_raftpp = print_chances(replace(spec, variants=mislabelled), capsys)
+    assert [cells.split() for cells in without_raftpp[:2]] == [["-", "-"]] * 2
+    assert without_raftpp[2:] == chances[2:]
+
+
 def test_an_existing_pilot_is_kept(capsys):
     Path("paper_small_pilot.yaml").write_text("mine")
     init("paper_small", seeds="0-3", variants=["grpo", "reinforce", "shuffled_rewards"])
@@ -120,6 +140,16 @@ def test_the_pilot_shows_whether_the_study_is_worth_running(gains, seeds, change
     pilot = replace(runs, sweep="paper_small_pilot", plan=plan)
     print_power_analysis(spec, expand_to_trials(spec, missing=[]), [pilot], Console())
     assert words in capsys.readouterr().out
+
+
+def test_a_pilot_with_other_labels_is_read(capsys):
+    spec = load_spec(find_sweep_file("paper_small"))
+    spec = replace(spec, variants={f"my_{label}": settings for label, settings in spec.variants.items()})
+    variants = {f"my_{method}": spec.variants[f"my_{method}"] for method in PILOT_VARIANTS}
+    pilot = simulate_sweep(variants, [f"scale={spec.scale}", *spec.overrides], name="paper_small_pilot")
+    pilot = replace(pilot, plan={**pilot.plan, "scale": spec.scale, "overrides": list(spec.overrides)})
+    print_power_analysis(spec, expand_to_trials(spec, missing=[]), [pilot], Console())
+    assert "The study is worth running for" in capsys.readouterr().out
 
 
 def test_a_statement_without_its_variants_gets_no_chance(capsys):
