@@ -42,6 +42,7 @@ STATE_MARKS = {  # running trials show their percentage instead
     TrialState.failed: "\N{BALLOT X}",
     TrialState.interrupted: "\N{DOUBLE VERTICAL LINE}",
 }
+RUNNING_MARK = ">"  # for a custom trainer whose number of steps is not known yet
 MARK_WIDTH, WORD_WIDTH = 2, 11  # width of a cell: "45", "interrupted"
 COLUMN_GAP = 2
 NUMBER_WIDTH, PERCENT_WIDTH = 8, 5  # width of "held-out" or "(39.8%)", and of "steps"
@@ -209,8 +210,13 @@ def _make_borderless_table(name_width: int | None = None) -> Table:
 def _build_legend(rows: Sequence[TrialRow]) -> list[str]:
     """Explains the marks that are shown."""
     states = {row.state for row in rows}
-    running = ["45 running, percent of its steps"] if TrialState.running in states else []
-    return [*(f"{mark} {state}" for state, mark in STATE_MARKS.items() if state in states), *running]
+    legend = [f"{mark} {state}" for state, mark in STATE_MARKS.items() if state in states]
+    running = [row for row in rows if row.state is TrialState.running]
+    if any(row.steps for row in running):
+        legend.append("45 running, percent of its steps")
+    if not all(row.steps for row in running):
+        legend.append(f"{RUNNING_MARK} running")
+    return legend
 
 
 def _wrap_between_items(items: Sequence[str], width: int) -> str:
@@ -220,21 +226,27 @@ def _wrap_between_items(items: Sequence[str], width: int) -> str:
 
 
 def _format_percent_done(rows: Sequence[TrialRow]) -> str:
-    """The completed share of all seeds. 100% only if all have ended."""
-    ended = all(row.state in FINISHED_STATES for row in rows)
-    return f"{compute_fraction_done(rows) if ended else min(compute_fraction_done(rows), 0.99):.0%}"
+    """The completed share of all seeds. 100% only if all have ended, and empty if their steps are not known."""
+    if all(row.state in FINISHED_STATES for row in rows):
+        return "100%"
+    if not any(row.steps for row in rows):
+        return ""
+    return f"{min(compute_fraction_done(rows), 0.99):.0%}"
 
 
 def _compute_percent_done(row: TrialRow) -> int:
     """The percentage of completed steps. It is at most 99, because evaluation and saving follow the last step."""
-    return min(99, 100 * row.step // row.steps) if row.steps else 0
+    return min(99, 100 * row.step // row.steps)
 
 
 def _format_state_mark(row: TrialRow | None, width: int) -> tuple[str, str]:
     """The mark with its colour; empty if the variant does not have this seed."""
     if row is None:
         return " " * width, ""
-    mark = str(_compute_percent_done(row)) if row.state is TrialState.running else STATE_MARKS[row.state]
+    if row.state is TrialState.running:
+        mark = str(_compute_percent_done(row)) if row.steps else RUNNING_MARK
+    else:
+        mark = STATE_MARKS[row.state]
     return mark.rjust(width), _get_state_colour(row)
 
 
@@ -243,7 +255,9 @@ def _get_state_colour(row: TrialRow) -> str:
 
 
 def _format_state(row: TrialRow) -> str:
-    return f"running {_compute_percent_done(row)}%" if row.state is TrialState.running else str(row.state)
+    if row.state is TrialState.running and row.steps:
+        return f"running {_compute_percent_done(row)}%"
+    return str(row.state)
 
 
 def _format_result(rows: Sequence[TrialRow], score: VariantScore | None, measure: Measure) -> str:

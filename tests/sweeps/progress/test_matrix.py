@@ -124,3 +124,11 @@ def test_names_are_not_shortened_if_they_would_collide() -> None:
     assert shorten_names_uniquely(names, 16) == names
     shown = _shown([_row(name, seed) for seed in range(16) for name in names], 80)
     assert "".join(line.split("  ")[0] for line in shown[2:5]) == names[0]
+
+
+def test_a_trial_with_an_unknown_number_of_steps_shows_no_percentage() -> None:
+    rows = [TrialRow("mine", seed, {}, str(seed), Path("x"), TrialState.running, 7, 0) for seed in range(12)]
+    assert _shown(rows[:1], 80)[-1].split() == ["mine", "running"]
+    *_, marks, legend = _shown(rows, 80)
+    assert marks.split() == ["mine", *">" * 12]
+    assert legend.split() == [">", "running"]
