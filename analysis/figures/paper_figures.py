@@ -6,7 +6,7 @@ The paper's curves have their own panels, because they have other steps, another
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 import pandas as pd
@@ -259,16 +259,23 @@ def _short_name(style: SeriesStyle) -> str:
     return style.name.partition(" (")[0]
 
 
+def _name_methods(matches: MethodMatches, methods: Sequence[str]) -> str:
+    return " and ".join(get_preset_name(method) for method in methods if method in matches.labels)
+
+
 def draw_paper_figure_2(runs: Runs, x: XAxis) -> Drawing:
     """The effect of ratio and clipping on RAFT's reward, and of clip-higher on RAFT++'s reward and entropy."""
     matches = find_figure_methods(runs, FIGURE_2_VARIANTS)
     runs = runs.select(list(matches.labels.values()))
     left, right = (tuple(filter(None, map(matches.labels.get, group))) for group in (_RATIO_AND_CLIP, _CLIP_HIGHER))
     notes = [describe_measured_responses(runs), *_describe_methods(runs, matches)]
+    # A title names a change only if its panel shows that change.
+    left_title = "Ratio and clip" if len(left) > 1 else _name_methods(matches, _RATIO_AND_CLIP)
+    right_title = "Clip-higher" if "raftpp_clip_higher" in matches.labels else _name_methods(matches, _CLIP_HIGHER)
     panels = [
-        replace(ACCURACY_PANEL, title="Ratio and clip: reward", points=left),
-        replace(ACCURACY_PANEL, title="Clip-higher: reward", points=right),
-        replace(ENTROPY_PANEL, title="Clip-higher: entropy", points=right),
+        replace(ACCURACY_PANEL, title=f"{left_title}: reward", points=left),
+        replace(ACCURACY_PANEL, title=f"{right_title}: reward", points=right),
+        replace(ENTROPY_PANEL, title=f"{right_title}: entropy", points=right),
     ]
     finding = describe_late_means(runs, {ACCURACY_PANEL.key: "training accuracy", ENTROPY_PANEL.key: "entropy"})
     heading = FigureHeading("What ratio and clip do to RAFT (the paper's figure 2)", finding)

@@ -77,6 +77,23 @@ def test_figure_2_needs_three_of_its_variants_and_separates_its_groups(shared_st
     assert not drawing.data.duplicated().any()
 
 
+@pytest.mark.parametrize(
+    ("variants", "left", "right"),
+    [
+        (("raft", "raftpp", "raftpp_clip_higher"), "ratio and clip", "clip-higher"),
+        (("raft", "raftpp", "grpo"), "ratio and clip", "raft++ and grpo"),
+        (("raftpp", "raftpp_clip_higher", "grpo"), "raft++", "clip-higher"),
+    ],
+)
+def test_the_titles_of_figure_2_name_only_changes_that_the_runs_have(variants, left, right, shared_store):
+    sweep = "_".join(variants)
+    for variant in variants:
+        shared_store.trial(sweep, variant, 0, made_up(0.1))
+    drawing = draw_paper_figure_2(load_sweep_runs(shared_store.uri, sweep, METRIC_KEYS), XAxis.step)
+    titles = [title for title, _ in read_panels(drawing, "RAFT++")]
+    assert titles == [f"<b>{left}: reward</b>", f"<b>{right}: reward</b>", f"<b>{right}: entropy</b>"]
+
+
 def test_figure_3_has_held_out_accuracy_and_the_papers_two_models(pair: Runs) -> None:
     drawing = FIGURES["paper_figure_3"](pair, XAxis.step)
     assert drawing is not None
@@ -188,7 +205,7 @@ def test_each_panel_of_figure_1_has_its_numbers(flat):
 
 
 def test_each_panel_of_figure_2_has_its_metric(flat):
-    expected = [("clip: reward", ("percent", 15)), ("higher: reward", ("percent", 15)), ("entropy", ("nats", 0.35))]
+    expected = [("clip: reward", ("percent", 15)), ("grpo: reward", ("percent", 15)), ("entropy", ("nats", 0.35))]
     assert_panels(draw_paper_figure_2(flat, XAxis.step), "RAFT++", expected)
 
 
