@@ -18,7 +18,7 @@ from scipy import stats
 from benchmarks.all_wrong import (
     ENTROPY,
     KL,
-    MEASURED,
+    ROOT,
     format_markdown_table,
     format_points,
     format_ratio,
@@ -27,7 +27,7 @@ from benchmarks.all_wrong import (
 )
 from benchmarks.paper_asdiv import ACCURACY, BASE_RESPONSES, PASS_AT_4, get_base_score
 
-ARCHIVE = MEASURED / "ablations_asdiv_partial.zip"
+ARCHIVE = ROOT / "analysis" / "shipped" / "ablations_asdiv.zip"
 GREEDY = "averaged/all/greedy_accuracy"
 SCORES = {"Sampled": ACCURACY, "Greedy": GREEDY, "pass@4": PASS_AT_4}
 OPERATIONS = ("addition", "subtraction", "multiplication", "division")

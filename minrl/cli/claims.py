@@ -80,7 +80,7 @@ def claims_command(
 ) -> None:
     """Test claims about methods on your runs.
 
-    [bold]minrl claims paper_asdiv.zip[/]                      claims of arXiv 2504.11343
+    [bold]minrl claims ablations_asdiv.zip[/]                  claims of arXiv 2504.11343
     [bold]minrl claims my_ablation --claims mine.yaml[/]       your claims
     [bold]minrl claims results/ --claims mine.yaml[/]          on logs of another trainer
     [bold]minrl claims papers.zip:negative_samples[/]          claims of the paper that this sweep tests

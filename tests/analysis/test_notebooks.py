@@ -18,6 +18,7 @@ from nbclient import NotebookClient
 import minrl.api.opening
 from minrl import Study
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from tests.analysis.conftest import SCORE
 from tests.analysis.simulated_sweeps import simulate_built_in_sweep, simulate_sweep
 from tests.sweeps.conftest import ROOT, SECOND_LONG
@@ -30,8 +31,8 @@ pytestmark = pytest.mark.long
 FOLDER = Path(__file__).parents[2] / "analysis" / "notebooks"
 ANSWERS = {
     "01_positive_only": "In these runs, training on correct samples alone gives more than 75%",
-    "02_filtering": "In these runs, dropping all-wrong groups gives more than 50%",
-    "03_normalization": "In these runs, it is unclear whether filtering without any normalization gives 90%",
+    "02_filtering": "In these runs, dropping all-wrong groups raises held-out accuracy",
+    "03_normalization": "In these runs, filtering without any normalization gives more than 80%",
 }
 NAMES = [*ANSWERS, "04_clipping", "05_claims"]
 PLOTLY = "application/vnd.plotly.v1+json"
@@ -54,7 +55,7 @@ def _choose_sweep(source: str, sweep: str, runs_dir: Path | None = None) -> str:
 
 @pytest.fixture(scope="module")
 def asdiv() -> Study:
-    return minrl.api.opening.open_study("paper_asdiv.zip")
+    return minrl.api.opening.open_study("ablations_asdiv.zip")
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -62,26 +63,24 @@ def test_a_notebook_runs_on_the_shipped_runs_and_is_kept_with_its_pictures(
     name: str, shipped: Study, asdiv: Study, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     opened: list[object] = []
-    source = "paper_asdiv.zip" if name in ANSWERS else "shipped"
+    source = "ablations_asdiv.zip" if name in ANSWERS else "shipped"
     study = shipped if source == "shipped" else asdiv
     monkeypatch.setattr(minrl.api.opening, "open_study", lambda *given: opened.append(given) or study)
     notebook, names = nbformat.read(FOLDER / f"{name}.ipynb", as_version=4), dict[str, Any]()
     for cell in (cell for cell in notebook.cells if cell.cell_type == "code"):
         assert cell.execution_count is None
         pictures = [output.data["image/png"] for output in cell.outputs if "image/png" in output.get("data", {})]
-        lacks_raft = source == "paper_asdiv.zip" and "paper_figure_2" in cell.source
-        assert len(pictures) == cell.source.count("study.figure(") - lacks_raft, "run `make notebooks`"
+        assert len(pictures) == cell.source.count("study.figure("), "run `make notebooks`"
         assert "/tmp/" not in str([output.get("data", {}).get("text/html") for output in cell.outputs])
         shown = _run(cell.source, names)
-        if lacks_raft:
-            assert "raft: [algorithm=raft]" in shown.html
-        elif "study.figure(" in cell.source:
+        if "study.figure(" in cell.source:
             assert isinstance(shown, go.Figure)
             assert shown.data, cell.source
         if "study.claims(" in cell.source:
             assert "badge" in shown._repr_html_()
         if name in ANSWERS and cell is notebook.cells[1]:
             assert ANSWERS[name] in shown.html
+            assert all(re.search(r"± \d|\d% to \d", item) for item in re.findall("<li>.*?</li>", shown.html))
             assert ANSWERS[name] in cell.outputs[0].data["text/html"], "run `make notebooks`"
     assert opened == [([source], None)]
 
@@ -139,15 +138,11 @@ def _run_notebook(name: str, runs: Runs, monkeypatch: pytest.MonkeyPatch) -> dic
     return figures | {"answer": next(iter(shown.values())).html}
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize("name", ANSWERS)
-def test_each_notebook_answers_on_the_study_of_all_ablations(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    shown = _run_notebook(name, simulate_built_in_sweep("ablations_asdiv"), monkeypatch)
-    answer = shown.pop("answer")
-    assert "In these runs, " in answer
-    assert "1 claim " in answer
-    assert all(re.search(r"± \d|\d% to \d", item) for item in re.findall("<li>.*?</li>", answer))
-    assert all(isinstance(figure, go.Figure) for figure in shown.values())
+def test_a_notebook_prints_the_line_of_a_missing_variant_in_place_of_its_figure(monkeypatch: pytest.MonkeyPatch):
+    [runs] = read_archive(BUILT_IN_ARCHIVES_DIR / "paper_asdiv.zip")
+    shown = _run_notebook("01_positive_only", runs, monkeypatch)
+    assert "In these runs, training on correct samples alone gives more than 75%" in shown["answer"]
+    assert "raft: [algorithm=raft]" in shown["paper_figure_2"].html
 
 
 @pytest.mark.thorough

@@ -1,4 +1,4 @@
-"""The planned tests of the three ablations, on simulated runs: plain pandas and SciPy give the same intervals."""
+"""The study of the three ablations: plain pandas and SciPy give the numbers of minrl and of the README."""
 
 import zipfile
 from dataclasses import replace
@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 
 from benchmarks import ablations_asdiv, all_wrong
-from benchmarks.ablations_asdiv import ACCURACY, CONTRASTS
-from minrl import Study
+from benchmarks.ablations_asdiv import ACCURACY, CONTRASTS, GREEDY
+from minrl import Study, open_study
 from minrl.analysis.claims.decision import ClaimStatus
 from tests.analysis.simulated_sweeps import simulate_built_in_sweep
 
@@ -43,19 +43,18 @@ def runs():
 
 
 @pytest.fixture(scope="module")
-def verdicts(runs):
-    return {verdict.claim.id: verdict for verdict in Study([runs]).test_claims().verdicts}
+def verdicts():
+    return {verdict.claim.id: verdict for verdict in open_study(ablations_asdiv.ARCHIVE).test_claims().verdicts}
 
 
 @pytest.fixture(scope="module")
-def metrics(runs, tmp_path_factory):
-    archive = tmp_path_factory.mktemp("study") / "runs.zip"
-    write_tables(archive, runs.runs, runs.metrics)
-    return ablations_asdiv.read_study_metrics(archive)
+def metrics():
+    return ablations_asdiv.read_study_metrics()
 
 
-def test_true_claims_are_supported(verdicts):
-    assert [verdict.status for verdict in verdicts.values()] == [ClaimStatus.supported] * 6
+def test_true_claims_are_supported(runs):
+    verdicts = Study([runs]).test_claims().verdicts
+    assert [verdict.status for verdict in verdicts] == [ClaimStatus.supported] * 6
 
 
 def test_false_claims_are_contradicted():
@@ -84,6 +83,22 @@ def test_shares_have_fiellers_interval(verdicts, metrics, claim, variant):
     share = verdicts[claim].findings[0].share
     expected = ablations_asdiv.compute_share_of_gain(metrics, variant, ACCURACY)
     assert (share.value, *share.interval()) == pytest.approx(expected)
+
+
+@pytest.mark.parametrize(
+    ("ablation", "contrast"),
+    [
+        ("Positive-only", "RAFT++ minus GRPO"),
+        ("Filtering", "Dropping all-wrong groups"),
+        ("Normalization", "Normalization: GRPO minus Reinforce-Rej"),
+    ],
+)
+def test_the_readme_has_the_numbers_of_the_archive(metrics, ablation, contrast):
+    lines = (all_wrong.ROOT / "README.md").read_text().splitlines()
+    [row] = [line for line in lines if line.startswith(f"| **{ablation}")]
+    scores = [all_wrong.last_quarter_means(metrics, key) for key in (ACCURACY, GREEDY)]
+    differences = [ablations_asdiv.compute_contrast(values, *CONTRASTS[contrast]) for values in scores]
+    assert row.endswith("| {} | {} |".format(*map(all_wrong.format_points, differences)))
 
 
 def test_an_unfinished_study_has_no_tables(runs, tmp_path):

@@ -32,6 +32,15 @@ def test_a_study_has_each_planned_trial_once_on_one_base_model(sweep, archive):
     assert table["model.base_weights"].nunique() == table["code_hash"].nunique() == 1
 
 
+def test_the_study_of_all_ablations_has_each_planned_trial_once_and_one_base_model_for_each_seed():
+    spec = load_spec(SPECS_DIR / "ablations_asdiv.yaml")
+    table = read_archive(BUILT_IN_ARCHIVES_DIR / "ablations_asdiv.zip")[0].runs
+    assert sorted(zip(table["variant"], table["seed"], strict=True)) == sorted(product(spec.variants, spec.seeds))
+    assert set(table["state"]) == {"done"}
+    assert set(table.groupby("seed")["model.base_weights"].nunique()) == {1}
+    assert table["code_hash"].nunique() == 1
+
+
 def test_the_confirmation_has_its_planned_seeds_on_the_same_base_model():
     first, new = (read_archive(archive)[0].runs for archive in (HARD, NEW_SEEDS))
     planned = product(["reinforce", "reinforce_remove_all_wrong"], range(16, 24))

@@ -21,7 +21,7 @@ from itertools import dropwhile, takewhile
 from pathlib import Path
 
 import minrl
-from benchmarks import paper_asdiv
+from benchmarks import ablations_asdiv, paper_asdiv
 from tools.documented import (
     algorithms,
     commands,
@@ -47,6 +47,10 @@ REFERENCES: dict[str, Callable[[], str]] = {
     "ASDiv next to the paper": paper.format_asdiv_table,
     "ASDiv by variant": paper_asdiv.format_variants_table,
     "ASDiv by decoding": paper_asdiv.format_decoding_table,
+    "ablations by variant": lambda: ablations_asdiv.format_variants_table(ablations_asdiv.read_study_metrics()),
+    "effects of ablations": lambda: ablations_asdiv.format_contrasts_table(ablations_asdiv.read_study_metrics()),
+    "shares of the gain": lambda: ablations_asdiv.format_shares_table(ablations_asdiv.read_study_metrics()),
+    "gains by operation": lambda: ablations_asdiv.format_operations_table(ablations_asdiv.read_study_metrics()),
     "the statements of the paper": paper.format_statements_table,
     "endpoints": endpoints.format_reference,
     "datasets of reasoning-gym": environments.format_reference,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from benchmarks import all_wrong, paper_asdiv
+from benchmarks import ablations_asdiv, all_wrong, paper_asdiv
 from minrl import Study, open_study
 from minrl.analysis.figures.paper import LLAMA, QWEN, read_digitised_curves, read_paper_table_1
 from tools.documented.texts import format_table
@@ -37,19 +37,19 @@ OUT_OF_REACH = "task.params.out_of_reach"
 
 
 def format_asdiv_table() -> str:
-    """The study on ASDiv next to the paper's two models."""
-    study = open_study(paper_asdiv.ARCHIVE)
+    """The two studies on ASDiv next to the paper's two models."""
+    studies = [open_study(archive) for archive in (paper_asdiv.ARCHIVE, ablations_asdiv.ARCHIVE)]
     rows = [
         (
-            statement.replace("groups,**", "groups.**"),
+            statement,
             measured,
             *(_format_published(model, variant, baseline, metric) for model in (QWEN, LLAMA)),
-            _format_comparison(study, variant, baseline, metric),
+            *(_format_comparison(study, variant, baseline, metric) for study in studies),
         )
         for statement, measured, variant, baseline, metric in ROWS
-        if variant in paper_asdiv.VARIANTS
     ]
-    return format_table(("Statement", "Measured", "Paper: Qwen 7B", "Paper: Llama 3B", "SmolLM2 on ASDiv"), rows)
+    head = ("Statement", "Measured", "Paper: Qwen 7B", "Paper: Llama 3B", "First study", "Main study")
+    return format_table(head, rows)
 
 
 def _format_published(model: str, variant: str, baseline: str, metric: str | None) -> str:
@@ -67,7 +67,7 @@ def _format_published(model: str, variant: str, baseline: str, metric: str | Non
     step = min(curve["step"].max() for curve in pair)
     value, baseline_value = (np.interp(step, curve["step"], curve["value"]) for curve in pair)
     if metric is None:
-        return f"about {100 * (value - baseline_value):+.0f}, in training"
+        return f"about {100 * (value - baseline_value):+.0f}, in training".replace("+0,", "0,")
     return f"about \N{MULTIPLICATION SIGN}{value / baseline_value:.1g}"
 
 
