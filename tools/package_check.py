@@ -35,7 +35,7 @@ CONSTRAINTS = ["--constraint", (ROOT / "constraints.txt").as_uri()]  # uv splits
 FOLDERS = ("trainer", "sweeps", "analysis", "dashboards")  # at the top of the repository, and inside the package
 NOTEBOOKS_DIR = "analysis/notebooks/"  # the wheel has them in BUNDLE, without their outputs
 BUNDLE = "minrl/core/starter_files.json"
-MAX_WHEEL_BYTES = 21.5e6  # bytes of the wheel; the included studies take 18 MB
+MAX_WHEEL_BYTES = 22.5e6  # bytes of the wheel; the included studies take 19 MB
 MAX_SKINNY_MB = 555  # a quarter of `make install` with PyTorch's CPU build
 
 PYTHONS = ("3.11", "3.12", "3.13", "3.14")
@@ -145,7 +145,8 @@ def check_wheel_contents(wheel: Path) -> None:
     exit_unless(
         actual == expected, f"the wheel lacks {sorted(expected - actual)} and has {sorted(actual - expected)} too much"
     )
-    exit_unless(wheel.stat().st_size < MAX_WHEEL_BYTES, f"the wheel has {wheel.stat().st_size / 1e6:.0f} MB")
+    size = wheel.stat().st_size
+    exit_unless(size < MAX_WHEEL_BYTES, f"the wheel has {size / 1e6:.1f} MB, and may have {MAX_WHEEL_BYTES / 1e6} MB")
 
 
 def check_commands(folder: Path) -> None:
