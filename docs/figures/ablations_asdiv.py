@@ -11,15 +11,22 @@ from benchmarks.ablations_asdiv import ARCHIVE, GREEDY, VARIANTS, read_study_met
 from benchmarks.all_wrong import ENTROPY, last_quarter_means
 from benchmarks.paper_asdiv import ACCURACY, get_base_score
 from minrl import open_study
-from minrl.analysis.figures.style import GREEN, GREY, VERMILLION
+from minrl.analysis.figures.style import BLUE, GREEN, GREY, VERMILLION
 
 FOLDER = Path(__file__).parent
 PANELS = {ACCURACY: "held-out accuracy, sampled", GREEDY: "held-out accuracy, greedy", ENTROPY: "entropy"}
-COLOURS = {"grpo": VERMILLION, "raftpp": GREEN}  # also of their variants with other settings
+COLOURS = {"grpo": VERMILLION, "raftpp": GREEN, "reinforce": BLUE}  # also of their variants with other settings
 LONG_RUNS = {"grpo_long": "grpo", "raftpp_long": "raftpp"}
 MEAN_BAR = {"symbol": "line-ns", "size": 17, "line": {"color": "#222222", "width": 2.5}}
 BASE_LINE = {"color": "#555555", "width": 1.5, "dash": "dot"}
-TITLE = "<b>SmolLM2-135M on ASDiv, after 24 or 72 steps.</b> Each dot is a seed, and each bar a mean."
+TITLE = "<b>SmolLM2-135M on ASDiv, after 24 steps</b> (last two rows: 72). Each dot is a seed, and each bar a mean."
+LABELS = VARIANTS | {  # the paper's labels for these need its text
+    "reinforce_remove_all_wrong": "Reinforce without all-wrong problems",
+    "reinforce_remove_all_correct": "Reinforce without all-correct problems",
+    "reinforce_rej": "Reinforce-Rej (without both)",
+    "reinforce_rej_std": "Reinforce-Rej, divided by std",
+    "reinforce_mean_zero": "Reinforce, mean subtracted",
+}
 
 
 def draw_overview() -> go.Figure:
@@ -41,9 +48,9 @@ def draw_overview() -> go.Figure:
             figure.update_xaxes(tickformat=".0%", col=column)
     figure.update_annotations(font_size=14)
     figure.update_xaxes(gridcolor=GRID, zerolinecolor="#BBBBBB", title_standoff=6, title_font_size=16)
-    rows = {"tickvals": list(range(len(VARIANTS))), "ticktext": list(VARIANTS.values())}
+    rows = {"tickvals": list(range(len(VARIANTS))), "ticktext": list(LABELS.values())}
     figure.update_yaxes(range=[len(VARIANTS) - 0.5, -1.5], showgrid=False, zeroline=False, ticklabelstandoff=6, **rows)
-    return lay_out(figure, TITLE, height=440, margins={"l": 305, "b": 55})
+    return lay_out(figure, TITLE, height=440, margins={"l": 325, "b": 55})
 
 
 def draw_long_runs() -> go.Figure:
