@@ -161,7 +161,8 @@ def find_trial_to_resume(
     `overrides` are the settings as the user writes them now.
     """
     if (folder / identity.folder).exists():
-        with suppress(ConfigError, FileNotFoundError):  # equal ids show that both versions keep the same rows
+        # Equal ids show that both versions keep the same rows. A damaged file is repaired when the trial resumes.
+        with suppress(ConfigError, DamagedError, FileNotFoundError):
             recorded = TrialRecord(folder / identity.folder).config().task
             config = replace(config, task=replace(config.task, group_lookalikes=recorded.group_lookalikes))
             if recorded.clean and config.task.clean:
@@ -176,7 +177,7 @@ def find_trial_to_resume(
                 continue
             if not _had_other_prompts(record) and not find_changed_inputs(record.environment(), resumed, file_changes):
                 return record.identity(), resumed
-        except (ConfigError, FileNotFoundError):  # damaged, or with settings that are no longer valid
+        except (ConfigError, DamagedError, FileNotFoundError):  # damaged, or with settings that are no longer valid
             continue
     return identity, config
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from minrl.core import keys
-from minrl.core.errors import ConfigError
+from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.files import RUNS_FORMAT_VERSION, write_checksummed_json
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
@@ -165,6 +165,17 @@ def test_recorded_overrides_decide_which_trial_resumes(tmp_path: Path) -> None:
     assert find_trial_to_resume(tmp_path, _identity(config), config, WRITTEN) == (begun.identity(), former)
     other = compose([*WRITTEN, "optim.lr=0.1"])
     assert find_trial_to_resume(tmp_path, _identity(other), other, WRITTEN) == (_identity(other), other)
+
+
+@pytest.mark.parametrize("other_settings", [[], ["optim.lr=0.5"]], ids=["the same trial", "another trial"])
+def test_a_damaged_config_does_not_keep_a_trial_from_starting(tmp_path: Path, other_settings: list[str]) -> None:
+    config, recorded = compose(["algorithm=grpo"]), compose(["algorithm=grpo", *other_settings])
+    record = TrialRecord(tmp_path / _identity(recorded).folder)
+    record.path.mkdir()
+    (record.path / "config.yaml").write_text("")
+    with pytest.raises(DamagedError):
+        record.config()
+    assert find_trial_to_resume(tmp_path, _identity(config), config, ["algorithm=grpo"]) == (_identity(config), config)
 
 
 def test_resume_applies_user_changes_but_not_changed_presets() -> None:
