@@ -297,7 +297,8 @@ def watch_process_starts(address: str | None) -> ProcessStartWatcher:
     """For the Ray that this process is connected to. Ray's client has no node, and so no log."""
     node = import_module("ray._private.worker")._global_node
     raylet_log = Path(os.devnull) if node is None else Path(node.get_logs_dir_path(), "raylet.err")
-    return ProcessStartWatcher(raylet_log, is_cluster=address is not None)
+    raylet_pids = [daemon.pid for daemon in _daemons if _get_process_name(daemon) == "raylet"]
+    return ProcessStartWatcher(raylet_log, address is not None, raylet_pids)
 
 
 class WorkerSysPath(list[str]):

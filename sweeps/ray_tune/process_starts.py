@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import logging
 import re
+from collections.abc import Sequence
 from pathlib import Path
 
 from minrl.core.durations import format_duration
 from minrl.core.errors import MachineError
 from minrl.core.terminal import escape_unprintable
+from minrl.trainer.records.owner import is_process_alive
 
 FAILED_START = "have not registered within the timeout"  # Ray logs this after a minute, and then tries again
 RAYLET_LINE = re.compile(r"\[\d{4}-.*?\] \(raylet\) \S+ ")  # all other lines are the output of its processes
@@ -22,10 +24,11 @@ class ProcessStartWatcher:
     """Follows the error log of this machine's raylet while no job has a process.
 
     On a cluster, jobs may wait for other users, so time alone is no error there.
+    raylet_pids: of the raylets that this process has started. Without them, no process can start.
     """
 
-    def __init__(self, raylet_log: Path, is_cluster: bool) -> None:
-        self._raylet_log, self._is_cluster = raylet_log, is_cluster
+    def __init__(self, raylet_log: Path, is_cluster: bool, raylet_pids: Sequence[int] = ()) -> None:
+        self._raylet_log, self._is_cluster, self._raylet_pids = raylet_log, is_cluster, raylet_pids
         self._waiting_since: float | None = None
         self._offset = self._read_log_size()
         self._has_warned = False
@@ -49,7 +52,12 @@ class ProcessStartWatcher:
             log.warning("warning: no trial has started for %s: `ray status` shows the cluster's resources", waited)
 
     def check_failures(self, num_jobs: int) -> None:
-        """Raises `MachineError` if more starts have failed than there are jobs, and so a second attempt, too."""
+        """Raises `MachineError` if the raylet has died, or if there are more failed starts than jobs."""
+        if not all(map(is_process_alive, self._raylet_pids)):
+            raise MachineError(
+                "Ray's raylet has died: it crashed or was killed, perhaps out of memory. "
+                "Run the same command again to resume"
+            )
         if sum(FAILED_START in line for line in self._read_new_lines()) > num_jobs:
             raise self._make_error()
 

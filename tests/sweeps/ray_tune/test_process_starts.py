@@ -21,6 +21,12 @@ if any(argument.endswith("default_worker.py") for argument in sys.orig_argv):
     print("libmock.so: cannot open shared object file", file=sys.stderr, flush=True)
     os._exit(1)
 """
+KILLED_RAYLET = """
+import sys
+if any(argument.endswith("default_worker.py") for argument in sys.orig_argv):
+    import psutil
+    next(parent for parent in psutil.Process().parents() if parent.name() == "raylet").kill()
+"""
 
 
 @pytest.mark.parametrize("is_cluster", [False, True])
@@ -65,6 +71,25 @@ def test_a_command_ends_with_the_error_of_its_processes(
     code, output = minrl_process(*command.split())
     assert code == 1, output
     assert "libmock.so" in output.splitlines()[-1]
+    assert "Traceback" not in output
+
+
+def test_only_a_dead_raylet_ends_the_wait_at_once(tmp_path):
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as raylet:
+        watcher = ProcessStartWatcher(tmp_path / "raylet.err", is_cluster=False, raylet_pids=[raylet.pid])
+        watcher.check(1, 0, now=0)
+    with pytest.raises(MachineError, match="raylet has died"):
+        watcher.check(1, 0, now=1)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(180)
+def test_a_sweep_ends_if_its_raylet_is_killed_before_a_trial_starts(trained_here, minrl_process, write_spec, tmp_path):
+    spec = write_spec(variants={"grpo": ["algorithm=grpo"]})
+    (tmp_path / "sitecustomize.py").write_text(KILLED_RAYLET)
+    code, output = minrl_process("sweep", str(spec), "--offline")
+    assert code == 1, output
+    assert "raylet has died" in output.splitlines()[-1]
     assert "Traceback" not in output
 
 
