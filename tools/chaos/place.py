@@ -74,7 +74,7 @@ class ChaosWorkspace:
 
     @property
     def said(self) -> Path:
-        return self.folder / "said"
+        return self.folder / "said.log"  # another name would count as a file of the custom trainer
 
     def start(self, *arguments: str) -> Command:
         """Starts ``minrl ARGUMENTS``, by default with `command`."""
@@ -105,6 +105,14 @@ class ChaosWorkspace:
             trial.parent.name: _read_metrics_and_weights(TrialRecord(trial.parent))
             for trial in self.runs.glob("[!.]*/[!.]*/trial.json")
         }
+
+    def set_aside_sweep_runs(self) -> None:
+        """Marks the runs of sweeps in MLflow as replaced, because a new sweep of the same name keeps them."""
+        with closing(sqlite3.connect(self.runs / STORE)) as database, database:
+            database.execute(
+                "INSERT INTO tags (key, value, run_uuid) SELECT ?, 'true', run_uuid FROM tags WHERE key = ?",
+                (keys.TAG_SUPERSEDED, keys.TAG_SWEEP_ID),
+            )
 
     def doubled(self) -> list[str]:
         """Describes the duplicates in MLflow's store: repeated metric values, and several runs of one trial."""

@@ -35,6 +35,7 @@ def prepare_undisturbed_run(folder: Path, command: Sequence[str]) -> Undisturbed
     for sweep in first.runs.glob("[!.]*/"):
         if sweep.name != ARTIFACTS:
             shutil.rmtree(sweep)
+    first.set_aside_sweep_runs()
     # Without these responses, rounds are also disturbed while they evaluate the base model.
     shutil.rmtree(first.runs / ".bases" / BASE_RESPONSES_DIR, ignore_errors=True)
     reference.prepare(first.runs)
