@@ -25,6 +25,7 @@ CHECKSUM_KEY = "crc32"  # the last entry of an object with a checksum
 
 MAX_STALE_RETRIES = 5  # attempts; a file is replaced at most a few times a second
 
+TEMPORARY_NAME = re.compile(r"\..+\.(\d+)\.tmp")  # of a file or folder that is being written; the group is a process id
 _INVALID_IN_URI = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
 
 

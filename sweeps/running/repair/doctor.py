@@ -5,7 +5,6 @@ Files of running processes are never changed. Corrupted files are only deleted i
 
 from __future__ import annotations
 
-import re
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -14,7 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from minrl.core.errors import ConfigError, DamagedError
-from minrl.core.files import read_bytes, read_checksummed_json, write_atomically
+from minrl.core.files import TEMPORARY_NAME, read_bytes, read_checksummed_json, write_atomically
 from minrl.core.terminal import with_progress_bar
 from minrl.sweeps.planning.submissions import find_corrupted_code, list_submission_files
 from minrl.sweeps.planning.trials import PLAN_COPY, PLAN_FILE
@@ -30,7 +29,6 @@ BASES_DIR = ".bases"
 FILES_IN_PLAN = ("trial.json", "config.yaml")  # files of a trial whose content is also in the plan
 DAMAGED = "is damaged"
 RERUN_REMEDY = "it is set aside; run the trial again to restore it with the same numbers"
-_TEMPORARY_NAME = re.compile(r"\..+\.(\d+)\.tmp")  # names from `core.files.atomic_path`, which contain the process id
 
 
 @dataclass(frozen=True)
@@ -168,7 +166,7 @@ def _find_base_model_faults(folder: Path) -> Iterator[FileFault]:
 def _find_unfinished_files(runs_dir: Path) -> Iterator[FileFault]:
     """Finds files that were never finished because their process ended."""
     for path in sorted(runs_dir.rglob(".*")):
-        match = _TEMPORARY_NAME.fullmatch(path.name)
+        match = TEMPORARY_NAME.fullmatch(path.name)
         if path.name.startswith(STAGING_PREFIX) or (match and not is_process_alive(int(match[1]))):
             yield FileFault(path, "was never finished", "it is removed", partial(_remove_path, path))
 
