@@ -1,4 +1,6 @@
-"""Whatever stands in a sweep file or on its command line is planned, or refused in one line; a dry run writes nothing.
+"""Whatever stands in a sweep file or on its command line is planned, or refused in one line.
+
+A dry run writes nothing but its cache of checks.
 
 Files and command lines are made up, most of them from a good one with something odd in it, and go through `minrl sweep
 --dry-run` itself. MINRL_CASES=1500 tries that many; what they have found is in `test_found_by_anything.py`.
@@ -17,6 +19,7 @@ from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, field
 from datetime import date
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import pytest
@@ -158,7 +161,8 @@ WRITING = os.O_WRONLY | os.O_RDWR | os.O_CREAT
 MOVING = ("os.mkdir", "os.rename", "os.remove", "os.link", "os.symlink", "os.chmod", "os.truncate", "shutil.move")
 OUTSIDE = ("subprocess.Popen", "os.system", "os.exec", "os.fork", "os.posix_spawn", "socket.connect", "webbrowser.open")
 
-KNOWN = ("s.yaml", "torchinductor")  # the test's own file, and a folder that torch makes itself where it is imported
+# The test's own file, a folder that torch makes itself where it is imported, and minrl's cache of finished checks.
+KNOWN = ("s.yaml", "torchinductor", "/minrl/checks")
 
 
 @dataclass
@@ -189,7 +193,9 @@ def _run_with_hook(test: Callable[[Path], None], place: Path) -> None:
     """The current directory, with a runs folder, and nobody's settings. The network is another machine's affair."""
     sys.addaudithook(WATCH)
     (place / "runs").mkdir()
-    with pytest.MonkeyPatch.context() as patch:
+    with pytest.MonkeyPatch.context() as patch, TemporaryDirectory() as cache:
+        Path(cache, "minrl").mkdir()
+        patch.setenv("XDG_CACHE_HOME", cache)
         patch.chdir(place)
         patch.setenv("HOME", str(place))
         patch.setattr(sys, "dont_write_bytecode", True)
@@ -229,7 +235,8 @@ def check(folder: Path, text: str, *options: str) -> str:
         done = dry_run(folder, text, *options)
     finally:
         WATCH.on = False
-    assert [each for each in WATCH.seen if not any(known in each for known in KNOWN)] == []
+    unexpected = [each for each in WATCH.seen if not any(known in each for known in KNOWN)]
+    assert not unexpected, unexpected
     assert sorted(folder.rglob("*")) == before
     if done.code == 2:
         assert done.out == ""
