@@ -65,10 +65,11 @@ def describe_setup_versions(config: TrialConfig, root: Path) -> dict[str, str]:
     if not is_custom_trainer:
         for path in list_data_paths(config).values():
             versions[name_project_file(path, root)] = hash_path_contents(path)[:VERSION_DIGITS]
-        for model in filter(None, (config.model.path, *config.model.others.values())):
+        given_others = [path for path in config.model.others.values() if parse_variant_at_step(path) is None]
+        for model in filter(None, (config.model.path, *given_others)):
             if (folder := find_local_model_folder(model)) is not None:
                 versions[name_project_file(folder, root)] = pretrained_model_hash(ModelConfig(model))
-            elif parse_variant_at_step(model) is None:
+            else:
                 versions[model] = find_cached_model_commit(model)
     return {name: version for name, version in versions.items() if version is not None}
 
