@@ -13,6 +13,7 @@ from minrl.core.errors import DamagedError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.records.checksums import find_checksum_mismatches
 from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord
+from minrl.trainer.records.origin import ORIGIN_FILE, read_origin
 from minrl.trainer.records.owner import HEARTBEAT_FILE
 from minrl.trainer.records.repair import find_record_damage, reopen_trial
 from minrl.trainer.records.trial_ids import compute_trial_id
@@ -67,7 +68,7 @@ def trials(tmp_path_factory: pytest.TempPathFactory, tiny_config: Compose, bases
 @pytest.mark.parametrize("harm", HARMS)
 @pytest.mark.parametrize("ended", ["done", "interrupted"])
 def test_rerun_after_corruption_gives_the_same_results(
-    harm: str, ended: str, trials: dict[str, TrialRecord], tmp_path: Path, tiny_config: Compose, bases_dir: Path
+    harm: str, ended: str, trials: dict[str, TrialRecord], tmp_path: Path, tiny_config: Compose, bases_dir: Path, caplog
 ) -> None:
     config, whole, left = tiny_config(*STEPS), trials["done"], trials[ended]
     looked_at = 0
@@ -76,6 +77,10 @@ def test_rerun_after_corruption_gives_the_same_results(
         shutil.rmtree(record.path, ignore_errors=True)
         shutil.copytree(left.path, record.path)
         (record.path / name).write_bytes(HARMS[harm]((left.path / name).read_bytes()))
+        if ended == "done" and name.name == ORIGIN_FILE:  # no rerun can tell with which files the trial ran then
+            assert read_origin(record.path) is None
+            assert str(record.path / name) in caplog.text
+            continue
         harmed = _changed(record.path)
         told = " ".join(map(str, [*find_record_damage(record), *harmed]))
         if ended == "done" and name.parts[0] != "checkpoints":  # a damaged state is found when a trial continues
