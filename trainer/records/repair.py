@@ -98,7 +98,10 @@ def _detach_mlflow_if_steps_lost(record: TrialRecord) -> None:
         status = record.status()
     except DamagedError:
         return
-    if status is not None and status.state is not LifecycleState.diverged and not record.has_steps(status.step):
+    if status is None or status.state is LifecycleState.diverged:
+        return
+    has_logged = status.step > 0 or bool(status.metrics)  # it may have stopped during its first evaluation
+    if has_logged and not record.has_steps(status.step):
         (record.path / MIRROR_FILE).unlink(missing_ok=True)
 
 

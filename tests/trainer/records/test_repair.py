@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -12,10 +13,10 @@ from minrl.core import keys
 from minrl.core.errors import DamagedError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.records.checksums import find_checksum_mismatches
-from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord
+from minrl.trainer.records.directory import MIRROR_FILE, LifecycleState, TrialIdentity, TrialRecord
 from minrl.trainer.records.origin import ORIGIN_FILE, read_origin
 from minrl.trainer.records.owner import HEARTBEAT_FILE
-from minrl.trainer.records.repair import find_record_damage, reopen_trial
+from minrl.trainer.records.repair import find_record_damage, reopen_trial, repair_trial_record
 from minrl.trainer.records.trial_ids import compute_trial_id
 from minrl.trainer.trial.run import run_trial
 
@@ -103,6 +104,17 @@ def test_rerun_after_corruption_gives_the_same_results(
         assert {*_files(whole.path)} <= {*_files(record.path)}, name
         looked_at += 1
     assert looked_at >= 8
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("metrics", "keeps_run"), [({}, True), ({keys.ROLLOUT_ENTROPY: 1.0}, False)])
+def test_only_lost_metrics_cost_a_trial_its_run_in_mlflow(trials, tmp_path, metrics, keeps_run) -> None:
+    record = TrialRecord(shutil.copytree(trials["interrupted"].path, tmp_path / "stopped"))
+    record.write_status(replace(record.status(), step=0, metrics=metrics))
+    (record.path / "metrics.jsonl").unlink()
+    (record.path / MIRROR_FILE).write_text("{}")
+    repair_trial_record(record, record.config(), record.identity())
+    assert (record.path / MIRROR_FILE).exists() == keeps_run
 
 
 def _changed(trial: Path) -> list[Path]:
