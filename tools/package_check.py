@@ -198,9 +198,7 @@ def check_starter_files(folder: Path) -> None:
     opening, _, answer = first_cell.rpartition("\n")
     script = f"{opening}\nprint(ascii({answer}))"
     output = run_command([PYTHON, "-c", script], cwd=folder / "notebooks", env=build_isolated_env(folder, {}))
-    exit_unless(
-        "dropping all-wrong groups gives more" in output, f"the notebook does not answer its question:\n{output}"
-    )
+    exit_unless("dropping all-wrong groups raises" in output, f"the notebook does not answer its question:\n{output}")
 
 
 def check_scripts(folder: Path, python: Path, **variables: str) -> None:
