@@ -27,7 +27,6 @@ from minrl.core.machine_check import (
 from minrl.core.slurm import read_current_attempt
 from minrl.trainer.config.choices import Dtype, EngineBackend, GeneratorBackend, Offload
 from minrl.trainer.config.hub import is_hub_name, is_in_hub_cache, why_not_on_hub
-from minrl.trainer.config.model import parse_variant_at_step
 from minrl.trainer.config.pretrained import has_legacy_model_copy
 from minrl.trainer.config.schema import TrialConfig
 
@@ -195,9 +194,8 @@ def check_models_available(config: TrialConfig, runs_dir: Path | None = None) ->
         and not (runs_dir and has_legacy_model_copy(path, runs_dir))
     ):
         check_model_on_hub(path)
-    for name, other in config.model.others.items():
-        if parse_variant_at_step(other) is None:
-            resolve_frozen_model_path(name, other)
+    for name, other in config.model.other_paths.items():
+        resolve_frozen_model_path(name, other)
 
 
 def resolve_frozen_model_path(name: str, path: str) -> Path:

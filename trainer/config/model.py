@@ -117,6 +117,11 @@ class ModelConfig:
     """Frozen models for a step function: `model.others.teacher=PATH`, or `VARIANT@STEP` for a policy of this seed."""
 
     @property
+    def other_paths(self) -> dict[str, str]:
+        """The folders and hub names in `others`, without the policies that the sweep itself trains."""
+        return {name: path for name, path in self.others.items() if parse_variant_at_step(path) is None}
+
+    @property
     def template_arguments(self) -> dict[str, Any]:
         """`chat_template_kwargs` and any `chat_template`, as `apply_chat_template` of transformers takes them."""
         return self.chat_template_kwargs | ({} if self.chat_template is None else {"chat_template": self.chat_template})

@@ -14,7 +14,6 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path
 from minrl.trainer.config import ModelConfig, TaskConfig, TrialConfig
 from minrl.trainer.config.external_trainer import find_command_files
-from minrl.trainer.config.model import parse_variant_at_step
 from minrl.trainer.config.trunks import list_trunks_recursively
 from minrl.trainer.custom_code import trial_hashes
 from minrl.trainer.custom_code.approved_hashes import TASK_CODE_KEY, hash_task_modules
@@ -55,9 +54,8 @@ def hash_trial_data(config: TrialConfig) -> dict[str, str]:
     hashes: dict[str, str] = {}
     for trial in (*(trunk.config for trunk in list_trunks_recursively(config)), config):
         hashes |= {label: trial_ids.hash_path_contents(path) for label, path in list_data_paths(trial).items()}
-        for name, model in trial.model.others.items():
-            if parse_variant_at_step(model) is None:
-                hashes[f"model.others.{name}"] = str(trial_ids.pretrained_model_hash(ModelConfig(model)))
+        for name, model in trial.model.other_paths.items():
+            hashes[f"model.others.{name}"] = str(trial_ids.pretrained_model_hash(ModelConfig(model)))
     return hashes
 
 

@@ -15,7 +15,6 @@ from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.config.hub import find_cached_model_commit
 from minrl.trainer.config.machine import find_local_model_folder
-from minrl.trainer.config.model import parse_variant_at_step
 from minrl.trainer.custom_code.dependencies import list_parameter_files
 from minrl.trainer.custom_code.file_reads import FileRead, is_written_by_custom_code, list_loaded_files
 from minrl.trainer.custom_code.file_versions import VERSION_DIGITS, read_file_stamp, read_file_version
@@ -65,8 +64,7 @@ def describe_setup_versions(config: TrialConfig, root: Path) -> dict[str, str]:
     if not is_custom_trainer:
         for path in list_data_paths(config).values():
             versions[name_project_file(path, root)] = hash_path_contents(path)[:VERSION_DIGITS]
-        given_others = [path for path in config.model.others.values() if parse_variant_at_step(path) is None]
-        for model in filter(None, (config.model.path, *given_others)):
+        for model in filter(None, (config.model.path, *config.model.other_paths.values())):
             if (folder := find_local_model_folder(model)) is not None:
                 versions[name_project_file(folder, root)] = pretrained_model_hash(ModelConfig(model))
             else:

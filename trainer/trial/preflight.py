@@ -33,7 +33,6 @@ from minrl.trainer.config.machine import (
     check_wandb_installed,
     find_local_model_folder,
 )
-from minrl.trainer.config.model import parse_variant_at_step
 from minrl.trainer.config.run_names import RunDescription, build_run_description
 from minrl.trainer.config.schema import custom_function_names
 from minrl.trainer.config.torch_packages import check_torch_packages
@@ -90,8 +89,8 @@ def check_model_trainable(config: TrialConfig, passed: set[str]) -> None:
         inputs = (config.model, config.engine, is_download, *fingerprint_model_files(folder))
         for note in run_cached_check("model", inputs, partial(_check_policy, folder, config, is_download)):
             print_note_once(note)
-    for path in config.model.others.values():
-        if parse_variant_at_step(path) is None and (folder := _find_config_folder(path)) is not None:
+    for path in config.model.other_paths.values():
+        if (folder := _find_config_folder(path)) is not None:
             is_download = find_local_model_folder(path) is None
             check = partial(_check_frozen_model, folder, is_download)
             run_cached_check("frozen-model", (is_download, *fingerprint_model_files(folder)), check)

@@ -14,7 +14,6 @@ from minrl.sweeps.planning.estimate.duration import compute_local_concurrency, c
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.accelerators import MachineSpec
-from minrl.trainer.config.model import parse_variant_at_step
 from minrl.trainer.config.reward_choice import describe_trained_reward
 from minrl.trainer.config.setting_warnings import list_setting_warnings
 from minrl.trainer.trial.display.tables import build_estimate_table, format_byte_size
@@ -43,7 +42,7 @@ def print_memory_needs(
     with warn_on_error("the estimate of memory and disk space"):
         needs = group_variants_by_estimate(trials, machine)
     models = [trial.config.model for trial in trials]
-    for path in dict.fromkeys(path for model in models for path in (model.path, *_list_other_model_paths(model))):
+    for path in dict.fromkeys(path for model in models for path in (model.path, *model.other_paths.values())):
         if path is not None and not has_known_shape(path):
             print_warning(
                 f"the size of {path} is unknown, because its config.json cannot be read here. The estimates are for "
@@ -186,7 +185,7 @@ def get_grid_cell_name(trial: PlannedTrial) -> str:
 
 def _count_parameters(model: ModelConfig, parameter_cache: dict[str, int]) -> int | None:
     """The number of parameters of a given model, which is built without weights. None for a toy base model."""
-    for other in _list_other_model_paths(model):
+    for other in model.other_paths.values():
         fetch_model_config(other)
     if model.path is None:
         return None
@@ -194,10 +193,6 @@ def _count_parameters(model: ModelConfig, parameter_cache: dict[str, int]) -> in
         fetch_model_config(model.path)
         parameter_cache[model.path] = count_parameters_on_meta(model)
     return parameter_cache[model.path]
-
-
-def _list_other_model_paths(model: ModelConfig) -> list[str]:
-    return [path for path in model.others.values() if parse_variant_at_step(path) is None]
 
 
 def _measure_problem_sizes(
