@@ -42,6 +42,7 @@ def doctor_command(
 
     from minrl.core.errors import ConfigError
     from minrl.core.terminal import open_console
+    from minrl.core.values import pluralize
     from minrl.sweeps.running.repair.doctor import find_file_faults, repair_fault
     from minrl.sweeps.running.repair.store_faults import find_mlflow_faults
 
@@ -58,13 +59,11 @@ def doctor_command(
             num_unrepaired += 1
         console.print(f"{fault.path} {fault.what}: {failure or fault.remedy}", soft_wrap=True)
     if num_unrepaired:
-        console.print(
-            f"{num_unrepaired} problems: `minrl doctor --fix` repairs them"
-            if not fix
-            else f"{num_unrepaired} problems are left"
-        )
+        problems = pluralize(num_unrepaired, "problem")
+        console.print(f"{problems} left" if fix else f"{problems}: run `minrl doctor --fix`")
         raise typer.Exit(1)
-    console.print(f"{num_faults} problems repaired: run their sweeps again" if num_faults else "nothing is wrong")
+    repaired = f"{pluralize(num_faults, 'problem')} repaired: run the affected sweeps again"
+    console.print(repaired if num_faults else "nothing is wrong")
 
 
 def _report_retired_trials(runs_dir: Path, sweeps_to_clean: list[str]) -> None:
