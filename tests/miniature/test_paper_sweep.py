@@ -6,10 +6,11 @@ import shutil
 import signal
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from importlib.util import find_spec
 from pathlib import Path
 
+import psutil
 import pytest
 import torch
 import yaml
@@ -88,7 +89,12 @@ def run_sweep(folder: Path, runs: str) -> Iterator[Started]:
     try:
         yield process
     finally:
+        # Ray's workers have their own process groups, so they would outlive the driver for a moment.
+        descendants = psutil.Process(process.pid).children(recursive=True) if process.running() else []
         process.send(signal.SIGKILL)
+        for descendant in descendants:
+            with suppress(psutil.NoSuchProcess):
+                descendant.kill()
         process.wait()
 
 
