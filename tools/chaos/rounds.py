@@ -82,7 +82,8 @@ def _resume_and_verify(workspace: ChaosWorkspace, expected: Mapping[str, Metrics
     outcome, reason = RECOVERED, ""
     if workspace.start().wait() or workspace.start("doctor").wait():
         outcome = REPAIRED
-        reason = " | ".join(workspace.said.read_text(errors="replace").splitlines()[-2:])
+        lines = workspace.said.read_text(errors="replace").splitlines()
+        reason = " | ".join([*(line for line in lines if line.startswith("failed: ")), *lines[-2:]])
         for arguments in (("doctor", "--fix"), workspace.command, ("doctor",)):
             if workspace.start(*arguments).wait():
                 raise WrongEndError(f"`minrl {arguments[0]}` failed after `minrl doctor --fix`")
