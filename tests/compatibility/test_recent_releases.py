@@ -1,4 +1,4 @@
-"""Runs of 0.3.0 to 0.7.0: averaged weights, reward functions, `step.state`, a fork, study and baseline files, tools.
+"""Runs of 0.3.0 to 0.8.0: averaged weights, reward functions, `step.state`, a fork, study and baseline files, tools.
 
 `expected/` in each sample has what its release printed. To keep the samples small, finished trials have no
 checkpoint, and only GRPO with seed 0 has its policy. The sweep's run in MLflow lacks its two HTML pages.
@@ -24,7 +24,7 @@ from minrl.trainer.trial.run import run_trial
 from tests.compatibility.conftest import Stored
 from tests.in_process import own_modules, run_minrl
 
-THREE, FOUR, FIVE, SIX, SEVEN = "d4e887a0", "a9e210c5", "a1388d46", "d7dd3d69", "7bef72cc"
+THREE, FOUR, FIVE, SIX, SEVEN, EIGHT = "d4e887a0", "a9e210c5", "a1388d46", "d7dd3d69", "7bef72cc", "9f0d4606"
 COMPARISONS = {  # the file in expected/, and the arguments of `minrl compare`
     THREE: {
         **{
@@ -46,6 +46,10 @@ COMPARISONS = {  # the file in expected/, and the arguments of `minrl compare`
         **{f"{name}.compare.json": f"{name} --against grpo" for name in ("fin", "fin.zip")},
         "fin.until.json": "fin --against grpo --until 2",
     },
+    EIGHT: {
+        **{f"{name}.compare.json": f"{name} --against grpo" for name in ("fin", "fin.zip")},
+        "fin.planned.json": "fin --against grpo --metric planned_averaged/all/average_at_2",
+    },
 }
 
 
@@ -54,7 +58,7 @@ def numbers(output: dict) -> dict:
     return {(each["of"], each["metric"]): [each[key] for key in keys] for each in output["comparisons"]}
 
 
-@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX, SEVEN], indirect=True)
+@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX, SEVEN, EIGHT], indirect=True)
 def test_comparisons_keep_their_numbers_and_exit_codes(stored: Stored) -> None:
     for file, arguments in COMPARISONS[stored.release].items():
         done = run_minrl(["compare", *shlex.split(arguments), "--json"], stored.folder, {"HOME": str(stored.folder)})
@@ -64,7 +68,7 @@ def test_comparisons_keep_their_numbers_and_exit_codes(stored: Stored) -> None:
             assert numbers(found)[name] == [pytest.approx(difference), pytest.approx(interval), *counts], (file, name)
 
 
-@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX, SEVEN], indirect=True)
+@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX, SEVEN, EIGHT], indirect=True)
 def test_states_and_notes(stored: Stored) -> None:
     for file in (stored.folder / "expected").glob("*.status.json"):
         found = json.loads(stored.minrl("status", file.name.removesuffix(".status.json"), "--json"))
@@ -90,7 +94,7 @@ def submission(stored: Stored, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
 
 @pytest.mark.parametrize(
     ("stored", "sweep"),
-    [(THREE, "fin"), (THREE, "rew"), (THREE, "cmd"), (FOUR, "fin"), (FIVE, "fin"), (SIX, "fin"), (SEVEN, "fin")],
+    [(THREE, "rew"), (THREE, "cmd"), *((release, "fin") for release in COMPARISONS)],
     indirect=["stored"],
 )
 def test_finished_sweeps_are_found_done(submission, sweep: str) -> None:
@@ -99,7 +103,7 @@ def test_finished_sweeps_are_found_done(submission, sweep: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("stored", "step"), [(THREE, 11), (FOUR, 10), (FIVE, 8), (SIX, 8), (SEVEN, 8)], indirect=["stored"]
+    ("stored", "step"), [(THREE, 11), (FOUR, 10), (FIVE, 8), (SIX, 8), (SEVEN, 8), (EIGHT, 8)], indirect=["stored"]
 )
 def test_an_interrupted_trial_resumes_with_its_state(submission, stored: Stored, step: int) -> None:
     submitted = submission("intr")
@@ -114,7 +118,7 @@ def test_an_interrupted_trial_resumes_with_its_state(submission, stored: Stored,
         assert record.metric_lines()[-1].metrics["method/calls"] == step + 1
 
 
-@pytest.mark.parametrize("stored", [FIVE, SIX, SEVEN], indirect=True)
+@pytest.mark.parametrize("stored", [FIVE, SIX, SEVEN, EIGHT], indirect=True)
 def test_multi_turn_trials_with_earlier_rules_are_reported(stored: Stored) -> None:
     assert ("upgrading.md" in stored.minrl("status", "fin")) == (stored.release == FIVE)
 
@@ -133,3 +137,20 @@ def test_retired_trials_come_back(submission) -> None:
     Path("fin.yaml").write_text(yaml.safe_dump(sweep))
     submitted = submission("fin")
     assert [row.state for row in submitted.read_rows(submitted.plan_trials())] == [TrialState.done] * 6
+
+
+@pytest.mark.parametrize("stored", [EIGHT], indirect=True)
+@pytest.mark.parametrize("source", ["fin", "fin.zip"])
+def test_only_the_edit_that_was_not_accepted_is_named(stored: Stored, source: str) -> None:
+    """The variants ran with different versions of both files."""
+    printed = stored.minrl("compare", source, "--against", "grpo")
+    assert "reminder.txt" in printed
+    assert "counter.py" not in printed
+
+
+@pytest.mark.parametrize("stored", [EIGHT], indirect=True)
+def test_a_sweep_keeps_the_trials_of_its_retraining(submission) -> None:
+    submitted = submission("fin")
+    third, second, first = read_submissions(submitted.sweep_dir)
+    assert second.changes == "keep 4, accept counter.py"
+    assert {trial.directory for trial in submitted.plan_trials()} == set(third.trials) != set(first.trials)
