@@ -77,16 +77,22 @@ def test_only_sweeps_of_the_runs_folder_can_be_opened(client: TestClient, name: 
     assert "sweeps" not in found.text or "no sweep" in found.text
 
 
-@pytest.mark.long
-def test_ctrl_c_stops_the_server_silently_during_requests(tmp_path: Path) -> None:
+def interrupt_requests(folder: Path, count: int) -> int:
+    """Sends Ctrl-C after the first of `count` answers. Checks for a silent end, and counts the unanswered."""
     port = free_port()
-    server = start_minrl(["dashboard", f"{BUILT_IN_ARCHIVE}:paper_ablation", "--port", str(port)], tmp_path)
+    server = start_minrl(["dashboard", f"{BUILT_IN_ARCHIVE}:paper_ablation", "--port", str(port)], folder)
     wait_for_port(port)
-    asked = [f"http://{HOST}:{port}/documents/curves?metric=actor/lr&window={window}" for window in range(1, 400)]
-    with ThreadPoolExecutor(len(asked)) as several:
-        answers = [several.submit(urlopen, each, timeout=180) for each in asked]
+    urls = [f"http://{HOST}:{port}/documents/curves?metric=actor/lr&window={index + 1}" for index in range(count)]
+    with ThreadPoolExecutor(count) as pool:
+        answers = [pool.submit(urlopen, url, timeout=180) for url in urls]
         next(as_completed(answers))
         server.send_signal(signal.SIGINT)
         said = server.communicate()[0]
-    assert any(each.exception() for each in answers), "all were answered in time"
     assert (server.returncode, len(said.splitlines())) == (0, 1), said[:2000]
+    return sum(answer.exception() is not None for answer in answers)
+
+
+@pytest.mark.long
+def test_ctrl_c_stops_the_server_silently_during_requests(tmp_path: Path) -> None:
+    """A fast machine answers hundreds of requests in the second that the server waits, so it gets more."""
+    assert any(interrupt_requests(tmp_path, count) for count in (400, 900, 2000)), "all were answered in time"
