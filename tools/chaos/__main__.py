@@ -40,7 +40,8 @@ def format_outcome_table(outcome_counts: Counter[tuple[str, str]], kinds: Sequen
         rows.append([StyledText(FAULT_KINDS[kind].told, "markdown"), sum(counts), *counts])
     sums = [sum(outcome_counts[kind, outcome] for kind in kinds) for outcome in OUTCOMES]
     rows.append([StyledText("together", "bold"), sum(sums), *sums])
-    return TextTable(["What is done to a run", "rounds", *OUTCOMES], rows, "lr").markdown()
+    head = [StyledText(text, "markdown") for text in ("What is done to a run", "rounds", *OUTCOMES)]
+    return TextTable(head, rows, "lr").markdown()
 
 
 def write_table(page: Path, text: str) -> None:
