@@ -53,7 +53,8 @@ def test_a_sweep_that_was_stopped_and_killed_ends_like_an_undisturbed_one(
     """The undisturbed one, and the end of the other, run in this process, without Ray."""
     go, disturbed = tmp_path / "go", trained_here / "small"
     write_paused_task(tmp_path, until=[go, disturbed / STOP_FILE])
-    settings = [*PAUSED, f"trainer.steps={STEPS}", "trainer.checkpoint_every=3"]
+    # The first two starts pause before step 9. A signal in an evaluation would send a trial to an earlier checkpoint.
+    settings = [*PAUSED, f"trainer.steps={STEPS}", "trainer.checkpoint_every=3", "evaluation.every=9"]
     spec = str(write_spec(overrides=[*second_long, *settings], concurrency=2))
     (tmp_path / "undisturbed").mkdir()
     for runs in (tmp_path / "undisturbed", trained_here):
