@@ -1,6 +1,7 @@
 """The settings that built-in sweeps give to verl exist there: no machine with GPUs tries them in these tests.
 
 Needs `pip install --no-deps verl==0.9.1`; for the other sweep, MINIMAL_RL names a clone of RLHFlow/Minimal-RL.
+Install verl in a separate environment: with it, tests that fork a command fail to import `tests.command`.
 """
 
 from __future__ import annotations
