@@ -29,7 +29,7 @@ CHOSEN := $(if $(THOROUGH),, and not thorough)
 REMAINING := $(if $(CORE),, and not core)
 TEST_TOOLS := pytest pytest-timeout pytest-xdist hypothesis jsonschema pillow nbformat nbclient playwright axe-playwright-python
 TEST_TOOLS += httpx botocore
-RESULT_TESTS := tests/analysis tests/dashboards tests/core tests/api/test_results.py tests/trainer/records/tracking
+RESULT_TESTS := tests/analysis tests/extras/imports tests/dashboards tests/core tests/api/test_results.py tests/trainer/records/tracking
 SWEEP_TESTS := tests/test_main_path.py tests/sweeps/test_sweep.py tests/sweeps/test_interrupt.py tests/sweeps/ray_tune/test_tuner.py tests/dashboards/test_ui.py
 PYTEST := OMP_NUM_THREADS=1 $(BIN)/python -m pytest
 # A file of tests at a time, in the order that tests/conftest.py gives. On two cores: the long tests wait for other programs

@@ -23,7 +23,6 @@ from minrl.analysis.compare.estimator import UnitSample, UnpairedSamples
 from minrl.analysis.compare.more_seeds import forecast_new_seeds
 from minrl.analysis.compare.over_problems import ProblemIntervalEstimator
 from minrl.analysis.compare.ranking import apply_holm_correction
-from minrl.analysis.compare.requirements import GateOutcome, Requirement, decide_requirement
 from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.histories import RunHistories
@@ -34,6 +33,7 @@ from minrl.analysis.runs.source import open_sources
 from minrl.analysis.statistics.looks import ONE_LOOK
 from minrl.analysis.statistics.means import MIN_UNITS, Array, estimate_mean
 from minrl.core.text_table import TextTable
+from minrl.extras.gate.requirements import GateOutcome, Requirement, decide_requirement
 
 SEEDS = (2, 3, 5, 10)
 EFFECT = 3.0  # the difference behind each power, and the margin of the gate

@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from minrl.analysis.compare.comparisons import PairedDifference
-    from minrl.analysis.compare.gate import Gate
     from minrl.analysis.runs.explanation import Explanation
     from minrl.api.auditing import audit
     from minrl.api.claim_tests import ClaimResults
@@ -31,6 +30,7 @@ if TYPE_CHECKING:
     from minrl.api.training import Evaluation, Trial, Tuning, evaluate, sweep, train, tune
     from minrl.core.errors import ConfigError, MachineError, TrialError
     from minrl.extras.audit.result import Audit
+    from minrl.extras.gate.result import Gate
     from minrl.extras.rehearsal.results import Rehearsal
     from minrl.trainer.algorithm import AdvantageInputs, LossInputs, compares_responses, needs_greedy
     from minrl.trainer.rollout import Episode, Graded, PlayedTurn, Problem, ToolCall, ToolError, Verdict
@@ -96,7 +96,7 @@ _MODULES = {
     "api.claim_tests": ("ClaimResults",),
     "api.json_files": ("save_json",),
     "api.training": ("sweep", "tune", "train", "evaluate", "Tuning", "Trial", "Evaluation"),
-    "analysis.compare.gate": ("Gate",),
+    "extras.gate.result": ("Gate",),
     "analysis.compare.comparisons": ("PairedDifference",),
     "core.errors": ("ConfigError", "MachineError", "TrialError"),
     "trainer.rollout": ("Problem", "Verdict", "Graded", "Episode", "PlayedTurn", "ToolCall", "ToolError"),

@@ -16,11 +16,11 @@ import numpy as np
 
 from minrl.analysis.compare.compared_runs import ComparedRuns
 from minrl.analysis.compare.provenance import Provenance, list_guessed_axes, read_provenance
-from minrl.analysis.imports.words import FINAL_WORDS, UNTRAINED_WORDS, is_method_name
 from minrl.analysis.measures.evaluation_settings import is_model_setting, is_training_length
 from minrl.analysis.measures.headlines import infer_better_direction
 from minrl.analysis.measures.histories import STEP_TOLERANCE
 from minrl.analysis.measures.metric_aliases import split_into_word_set
+from minrl.analysis.measures.name_words import FINAL_WORDS, UNTRAINED_WORDS, is_method_name
 from minrl.analysis.runs import UNTRAINED_SUFFIX, drafts
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.slices import find_averaged_axes

@@ -9,14 +9,12 @@ from collections.abc import Sequence
 from math import isfinite
 from typing import Any
 
-from minrl.analysis.compare import requirements
 from minrl.analysis.compare.ablation import PartEffect, measure_ablation
 from minrl.analysis.compare.advice import NextStep, choose_most_urgent_step, suggest_next_step
 from minrl.analysis.compare.baseline_table import EndpointColumn
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.ranking import AdjustedDifference
-from minrl.analysis.compare.requirements import GateOutcome, RequirementResult, combine_gate_outcomes
 from minrl.analysis.compare.run_usage import RunUsage
 from minrl.analysis.measures.collapses import CollapseDetector, PeakToEndDrop
 from minrl.analysis.runs import drafts, find_seedless_run_ids, get_import_metadata
@@ -47,12 +45,12 @@ def build_table_record(
             corrected["is_better"] = {"better": True, "worse": False}.get(result.verdict)
             entries.append(
                 heading
-                | _difference_to_json(comparisons, result.difference)
+                | difference_to_json(comparisons, result.difference)
                 | corrected
-                | {"next_step": _next_step_to_json(step)}
+                | {"next_step": next_step_to_json(step)}
             )
     verdict = _name_difference_verdict(main[0]) if len(main) == 1 else None
-    document = _build_document(
+    document = build_comparison_document(
         verdict, 0, comparisons, against, entries, choose_most_urgent_step(comparisons, main), warnings
     )
     ablation = measure_ablation(comparisons, columns[0])
@@ -73,19 +71,7 @@ def _part_effect_to_json(effect: PartEffect) -> JsonRecord:
     }
 
 
-def build_gate_record(
-    comparisons: Comparisons, against: str, results: Sequence[RequirementResult], warnings: Sequence[str]
-) -> JsonRecord:
-    """The record of the gate, with one entry in "comparisons" for each requirement."""
-    answer = combine_gate_outcomes(results)
-    deciding = next(result for result in results if result.answer is answer)
-    warnings = [*warnings, *(line for result in results for line in requirements.list_requirement_warnings(result))]
-    entries = [_requirement_to_json(comparisons, result) for result in results]
-    step = requirements.suggest_gate_next_step(deciding)
-    return _build_document(_name_gate_verdict(deciding), int(answer), comparisons, against, entries, step, warnings)
-
-
-def _build_document(
+def build_comparison_document(
     verdict: str | None,
     exit_code: int,
     comparisons: Comparisons,
@@ -101,7 +87,7 @@ def _build_document(
         "exit_code": exit_code,
         "against": against,
         "budget": str(comparisons.budget),
-        "next_step": _next_step_to_json(step),
+        "next_step": next_step_to_json(step),
         "warnings": list(dict.fromkeys(warnings)),
         "comparisons": list(entries),
         "draft": drafts.list_open_questions([comparisons.runs]),
@@ -119,33 +105,7 @@ def _name_difference_verdict(ranked: AdjustedDifference) -> str:
     return "untested" if difference.n else "not_compared"
 
 
-def _name_gate_verdict(result: RequirementResult) -> str:
-    if result.answer is not GateOutcome.opposite:
-        return result.answer.name
-    if result.flaws:
-        return "incomplete"
-    if result.collapses:
-        return "collapsed"
-    if result.difference.failure:
-        return "not_comparable"
-    return "opposite" if result.difference.is_tested else "alarm"
-
-
-def _requirement_to_json(comparisons: Comparisons, result: RequirementResult) -> JsonRecord:
-    requirement = result.requirement
-    return {
-        "verdict": _name_gate_verdict(result),
-        "metric": result.difference.metric,
-        "requirement": str(requirement),
-        **_difference_to_json(comparisons, result.difference),
-        "alarm_at": result.alarm,
-        "incomplete": list(result.flaws),
-        "unchanged_passes": result.fit.passing if result.fit and result.difference.is_tested else None,
-        "next_step": _next_step_to_json(requirements.suggest_gate_next_step(result)),
-    }
-
-
-def _difference_to_json(comparisons: Comparisons, difference: PairedDifference) -> JsonRecord:
+def difference_to_json(comparisons: Comparisons, difference: PairedDifference) -> JsonRecord:
     problems = difference.over_problems
     without_collapsed = difference.without_collapsed
     seedless_ids = find_seedless_run_ids(comparisons.runs)
@@ -205,7 +165,7 @@ def _run_to_json(run: RunUsage, fall: PeakToEndDrop | None, lacks_seed: bool) ->
     }
 
 
-def _next_step_to_json(step: NextStep | None) -> JsonRecord | None:
+def next_step_to_json(step: NextStep | None) -> JsonRecord | None:
     if step is None:
         return None
     return {"action": str(step.action), "text": step.text, "chances": [vars(forecast) for forecast in step.chances]}

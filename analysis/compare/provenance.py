@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 import pandas as pd
 
-from minrl.analysis.imports.metric_names import find_held_out_set
 from minrl.analysis.measures.evaluation_settings import may_affect_score
+from minrl.analysis.measures.held_out_names import find_held_out_set
 from minrl.analysis.runs import Runs, get_import_metadata, has_custom_trainer, is_imported
 from minrl.analysis.runs.comparability import format_setting_column
 from minrl.analysis.runs.evaluations import read_logged_evaluations

@@ -17,11 +17,11 @@ from minrl.analysis.compare.conditions import (
 )
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.provenance import read_hashed_problem_ids, read_problem_set_hashes
-from minrl.analysis.imports.words import BENCHMARK_NAME
 from minrl.analysis.measures.benchmarks import MEAN_OF_SETS
 from minrl.analysis.measures.evaluation_settings import PROBLEM_SET_WORDS, is_problem_count
 from minrl.analysis.measures.headlines import infer_better_direction
 from minrl.analysis.measures.metric_aliases import split_into_word_set
+from minrl.analysis.measures.name_words import BENCHMARK_NAME
 from minrl.analysis.runs.stores.history import matches_any_glob
 from minrl.core import keys
 from minrl.trainer.config.measurement import SettingRole, classify_setting

@@ -8,8 +8,8 @@ from dataclasses import replace
 from typing import Any
 
 from minrl.analysis.compare.comparisons import Comparisons, Side
-from minrl.analysis.imports.labels import resolve_variant_name
 from minrl.analysis.measures.metric_aliases import is_logged, map_imported_metric_names, resolve_endpoint_alias
+from minrl.analysis.measures.variant_names import resolve_variant_name
 from minrl.analysis.runs import Runs, is_imported, slices
 from minrl.analysis.runs.axis_labels import any_name_has_axis_value, find_label, label_by_axes
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT

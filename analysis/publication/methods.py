@@ -16,7 +16,6 @@ from minrl.analysis.compare.result_columns import name_with_weights
 from minrl.analysis.compare.result_table import format_effect_with_unit
 from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.compare.training_notes import EQUAL_TOKENS_ADVICE
-from minrl.analysis.imports.opening import list_stored_import_warnings
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.endpoints import EARLY
 from minrl.analysis.measures.histories import complete_metric_key
@@ -28,6 +27,7 @@ from minrl.analysis.publication.settings_table import list_recorded_settings
 from minrl.analysis.runs import IMPORTED, find_seedless_run_ids
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges, has_base_model_per_seed, list_base_seeds
+from minrl.analysis.runs.resolved_sources import list_stored_import_warnings
 from minrl.analysis.runs.scoring import describe_scored_sample
 from minrl.analysis.runs.tuning import TUNED_VERDICT_LIMIT, list_tuned_variants
 from minrl.analysis.statistics.means import MIN_BASES_FOR_RECIPE, MIN_UNITS

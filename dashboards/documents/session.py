@@ -19,7 +19,6 @@ from minrl.analysis.compare.brief import Brief, describe_result
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.user_names import apply_user_choices
 from minrl.analysis.figures.differences import choose_baseline
-from minrl.analysis.imports.opening import ResolvedSources
 from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, read_archive
@@ -27,6 +26,7 @@ from minrl.analysis.runs.axis_labels import label_by_axes, varies_only_axes
 from minrl.analysis.runs.in_progress import select_end_at_step
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.pool import pool_sweeps
+from minrl.analysis.runs.resolved_sources import ResolvedSources
 from minrl.analysis.runs.samples import SAMPLES_FOLDER, SOLVED_FOLDER
 from minrl.analysis.runs.settings import select_studied_settings
 from minrl.analysis.runs.source import parse_archive_source, resolve_sweep_name

@@ -14,10 +14,10 @@ import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.user_names import find_variant
-from minrl.analysis.imports.opening import ResolvedSources
 from minrl.analysis.measures.x_axis import parse_budget
 from minrl.analysis.runs.axis_labels import any_name_has_axis_value, label_by_axes
 from minrl.analysis.runs.replicates import format_seed_ranges
+from minrl.analysis.runs.resolved_sources import ResolvedSources
 from minrl.api.arguments import PathLike, check_output_folder, optional_output_path
 from minrl.api.shown import Html
 from minrl.api.study_runs import StudyRuns

@@ -12,16 +12,14 @@ from typing import Any
 
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.contrast import has_detail_view
-from minrl.analysis.compare.gate import Gate
-from minrl.analysis.compare.requirements import parse_requirement
 from minrl.analysis.figures import METRIC_KEYS
 from minrl.analysis.figures.printing import check_figure_width
-from minrl.analysis.imports.opening import ReadOptions, is_baseline_file, read_study_file_baseline
 from minrl.analysis.measures.cumulative_cost import COST_METRICS
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.files import check_output_files
 from minrl.analysis.runs import ALL_KEYS
+from minrl.analysis.runs.read_options import ReadOptions
 from minrl.analysis.runs.slices import parse_assignments
 from minrl.api.arguments import check_output_folder
 from minrl.api.claim_tests import ClaimResults
@@ -29,6 +27,7 @@ from minrl.api.differences import DifferenceTable, check_no_contrast
 from minrl.api.notes import NoteLogger
 from minrl.api.opening import read_study
 from minrl.api.runs_request import RunsRequest, describe_incomplete_sweeps, report_sweep_caveats
+from minrl.api.sources import is_baseline_file, read_study_file_baseline
 from minrl.api.study import Study
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -36,6 +35,8 @@ from minrl.core.escapes import safe_file_name
 from minrl.core.outputs import write_output
 from minrl.core.terminal import open_console
 from minrl.core.text_table import frame_to_csv
+from minrl.extras.gate.requirements import parse_requirement
+from minrl.extras.gate.result import Gate
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -174,7 +175,7 @@ def run_compare(request: CompareRequest, notes: NoteLogger) -> str | Gate | Tabl
         return _build_and_save_table(request, study, at)
     gate = study.require(request.require, of, against, at, accept, budget, request.unpaired, request.expect_runs)
     if request.files:
-        from minrl.analysis.publication.publication import Publication  # only here, so that gates start faster
+        from minrl.api.publication import Publication  # only here, so that gates start faster
 
         Publication(gate).save(**request.files)
     return gate

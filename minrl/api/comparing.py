@@ -10,14 +10,10 @@ from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
-from minrl.analysis.compare import baselines
 from minrl.analysis.compare.baseline_table import list_compared_variants
 from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, Side, compare_variants, list_side_variants
-from minrl.analysis.compare.gate import Gate, require_single_candidate
-from minrl.analysis.compare.requirements import evaluate_requirements, parse_requirement
 from minrl.analysis.compare.user_names import find_side, select_present_variants
 from minrl.analysis.figures.differences import choose_baseline
-from minrl.analysis.imports.opening import is_baseline_file
 from minrl.analysis.measures.x_axis import parse_budget
 from minrl.analysis.publication.tables import views
 from minrl.analysis.publication.tables.benchmarks import build_benchmark_frame
@@ -28,12 +24,16 @@ from minrl.analysis.runs.drafts import require_no_open_questions
 from minrl.analysis.runs.tuning import describe_tuned_settings
 from minrl.api.arguments import PathLike, as_string_list
 from minrl.api.differences import DifferenceTable, check_no_contrast
+from minrl.api.sources import is_baseline_file
 from minrl.api.study_runs import StudyRuns
 from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path
+from minrl.extras.gate import baselines
+from minrl.extras.gate.requirements import evaluate_requirements, parse_requirement
+from minrl.extras.gate.result import Gate, require_single_candidate
 
 if TYPE_CHECKING:
-    from minrl.analysis.publication.publication import Publication
+    from minrl.api.publication import Publication
 
 
 def compare(
@@ -226,7 +226,7 @@ def publication(
         >>> study.publication("grpo").save(table="results.tex")[0].name
         'results.tex'
     """
-    from minrl.analysis.publication.publication import Publication  # only here, so that commands start faster
+    from minrl.api.publication import Publication  # only here, so that commands start faster
 
     if require or expect_runs is not None:
         return Publication(gate(study, require, of, against, at, accept_differences, budget, unpaired, expect_runs))

@@ -19,7 +19,7 @@ from minrl.api.study_runs import StudyRuns
 from minrl.core.errors import ConfigError
 
 if TYPE_CHECKING:
-    from minrl.analysis.publication.publication import Publication
+    from minrl.api.publication import Publication
 
 
 @dataclass(frozen=True, repr=False)
@@ -91,8 +91,8 @@ class DifferenceTable:
 
     def publication(self) -> Publication:
         """Returns `Study.publication` for this table. Raises `ConfigError` for a draft or a contrast."""
-        from minrl.analysis.publication.publication import Publication  # only here, so that commands start faster
         from minrl.analysis.publication.results import PublicationResults
+        from minrl.api.publication import Publication  # only here, so that commands start faster
 
         require_no_open_questions(
             self.comparisons.sources, "a text for a paper", metrics=self.metrics, needs_headline=not self.metrics

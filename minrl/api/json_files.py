@@ -6,13 +6,13 @@ import json
 import os
 from pathlib import Path
 
-from minrl.analysis.compare.gate import Gate
 from minrl.api.arguments import PathLike
 from minrl.api.claim_tests import ClaimResults
 from minrl.api.differences import DifferenceTable
 from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path
 from minrl.core.outputs import write_output
+from minrl.extras.gate.result import Gate
 
 
 def format_result_json(result: DifferenceTable | Gate | ClaimResults) -> str:

@@ -14,21 +14,15 @@ from typing import Any
 import pandas as pd
 import pyarrow as pa
 
-from minrl.analysis.imports.opening import (
-    PYTHON_COMMAND,
-    ReadOptions,
-    ResolvedSources,
-    derive_study_name,
-    list_stored_import_warnings,
-    read_external_sources,
-    source_to_argument,
-)
 from minrl.analysis.runs import ALL_KEYS
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR
 from minrl.analysis.runs.manifest import is_safe_folder_name
+from minrl.analysis.runs.read_options import ReadOptions
+from minrl.analysis.runs.resolved_sources import ResolvedSources, list_stored_import_warnings
 from minrl.api.arguments import PathLike, as_string_list, resolve_runs_dir, resolve_tracking_uri
 from minrl.api.notes import NoteLogger
 from minrl.api.runs_request import RunsRequest, read_runs, report_how_files_were_read, report_sweep_caveats
+from minrl.api.sources import PYTHON_COMMAND, derive_study_name, read_external_sources, source_to_argument
 from minrl.api.study import Study
 from minrl.core.errors import ConfigError
 
@@ -184,7 +178,7 @@ def import_runs(
         >>> minrl.import_runs(scores, "scores")
         <Study scores: 4 runs of new, old>
     """
-    from minrl.analysis.imports.writing import (  # only here, because they need the readers
+    from minrl.extras.imports.writing import (  # only here, because they need the readers
         resolve_import_target,
         write_imported_study,
     )

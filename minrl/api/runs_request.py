@@ -7,12 +7,14 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from minrl.analysis.compare.user_names import filter_by_seeds
-from minrl.analysis.imports.opening import ReadOptions, ResolvedSources, list_stored_import_warnings, resolve_sources
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.completeness import describe_unfinished_trials
 from minrl.analysis.runs.frames import SYSTEM_TEXT
+from minrl.analysis.runs.read_options import ReadOptions
+from minrl.analysis.runs.resolved_sources import ResolvedSources, list_stored_import_warnings
 from minrl.api.notes import NoteLogger
+from minrl.api.sources import resolve_sources
 
 
 @dataclass(frozen=True)

@@ -14,12 +14,12 @@ from typing import Any
 import pandas as pd
 
 from minrl.analysis.compare.user_names import find_variants, select_present_variants
-from minrl.analysis.imports.opening import ResolvedSources
 from minrl.analysis.measures.run_scores import add_score_columns
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
 from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.completeness import get_trial_states
 from minrl.analysis.runs.methods import find_methods
+from minrl.analysis.runs.resolved_sources import ResolvedSources
 from minrl.analysis.runs.samples import read_samples, read_training_groups
 from minrl.analysis.runs.step_tables import StepSelector
 from minrl.api import claim_tests, comparing, drawing

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from minrl.analysis.imports.opening import ResolvedSources
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.pool import pool_sweeps
+from minrl.analysis.runs.resolved_sources import ResolvedSources
 from minrl.api.arguments import resolve_runs_dir
 from minrl.api.notes import NoteLogger
 

@@ -24,8 +24,8 @@ from minrl.cli.sources import LogImportOptions, SourcesArgument, build_runs_requ
 from minrl.core.files import parse_user_path
 
 if TYPE_CHECKING:
-    from minrl.analysis.compare.gate import Gate
     from minrl.api.commands import CompareRequest, TableResult
+    from minrl.extras.gate.result import Gate
 
 
 def _make_file_option(flag: str, help_text: str, metavar: str = "FILE", panel: str | None = None) -> Any:
@@ -155,8 +155,8 @@ def compare_command(
 
     Runs are paired by seed and base model if possible. Several sources are pooled.
     """
-    from minrl.analysis.compare.gate import Gate
     from minrl.api.commands import CompareRequest, TableResult, run_compare
+    from minrl.extras.gate.result import Gate
 
     runs = build_runs_request("compare", sweeps, location, reading.to_read_options(question.metric))
     request = CompareRequest(runs=runs, **options_to_kwargs(question, selection, output))

@@ -45,10 +45,10 @@ def import_command(
     All commands on results read the same sources without an import. An imported
     study opens faster, and no longer needs its files or the reading options.
     """
-    from minrl.analysis.imports.opening import derive_study_name, read_external_sources
-    from minrl.analysis.imports.summary import build_last_step_table, describe_metric_renames
-    from minrl.analysis.imports.writing import resolve_import_target, write_imported_study
+    from minrl.api.sources import derive_study_name, read_external_sources
     from minrl.core.terminal import open_console
+    from minrl.extras.imports.summary import build_last_step_table, describe_metric_renames
+    from minrl.extras.imports.writing import resolve_import_target, write_imported_study
 
     options, notes = reading.to_read_options(), PrintedNotes()
     title = name or derive_study_name(sources, options)

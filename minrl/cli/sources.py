@@ -14,7 +14,8 @@ from minrl.cli.option_groups import options_to_kwargs
 from minrl.cli.options import LocationOptions
 
 if TYPE_CHECKING:
-    from minrl.analysis.imports.opening import ReadOptions, ResolvedSources
+    from minrl.analysis.runs.read_options import ReadOptions
+    from minrl.analysis.runs.resolved_sources import ResolvedSources
     from minrl.api.runs_request import RunsRequest
 
 SOURCES_HELP = (
@@ -68,7 +69,7 @@ class LogImportOptions:
 
     def to_read_options(self, metrics: Sequence[str] | None = None) -> ReadOptions:
         """Converts these options. The columns in `metrics` (--metric) are read as metrics, whatever their names."""
-        from minrl.analysis.imports.opening import ReadOptions
+        from minrl.analysis.runs.read_options import ReadOptions
 
         return ReadOptions(
             **options_to_kwargs(self) | {"axes": tuple(self.axes or ()), "metrics": tuple(metrics or ())}

@@ -1,1 +1,1 @@
-"""Tools that are built on sweeps: the audit, `explain`, tuning, the rehearsal and sequential claims."""
+"""What the main job does not need: importers, the gate, the audit, `explain`, tuning, rehearsals, sequential claims."""

@@ -13,11 +13,11 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
-from minrl.analysis.imports.detection.detect import detect_study
-from minrl.analysis.imports.options import ReadOptions
+from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import join_truncated
+from minrl.extras.imports.detection.detect import detect_study
 from minrl.trainer.records.directory import FINAL_DIR, MetricLine, TrialRecord
 from minrl.trainer.records.reevaluation import write_final_metrics
 from minrl.trainer.records.solve_counts import SCHEMA, write_solve_count_table

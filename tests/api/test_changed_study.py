@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 
 from minrl import open_study
-from minrl.analysis.imports.detection.sources import _walk_files
 from minrl.analysis.runs.settings import select_studied_settings
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents.next_command import suggest_next_command
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.dashboards.documents.summary import summary
+from minrl.extras.imports.detection.sources import _walk_files
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
 from minrl.trainer.records.plan import write_plan

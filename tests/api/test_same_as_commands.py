@@ -10,8 +10,8 @@ import pandas as pd
 import pytest
 
 from minrl import ConfigError, open_study, save_json
-from minrl.analysis.imports.opening import ResolvedSources
 from minrl.analysis.runs.frames import SYSTEM_TEXT
+from minrl.analysis.runs.resolved_sources import ResolvedSources
 
 ARCHIVE = "hard_word_problems.zip"  # commands read only some of its metrics, and Python reads all
 GATE = "accuracy >= -0.01"

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from minrl import open_study
-from minrl.analysis.imports.opening import ReadOptions
+from minrl.analysis.runs.read_options import ReadOptions
 from minrl.api.opening import BUILT_IN_ARCHIVE
 from minrl.cli.sources import find_and_report_sources
 from minrl.dashboards.documents.session import DashboardSession

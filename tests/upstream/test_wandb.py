@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from minrl.core.errors import ConfigError
-from tests.analysis.imports.reading import logged_runs
+from tests.extras.imports.reading import logged_runs
 
 pytestmark = pytest.mark.upstream
 pytest.importorskip("wandb")

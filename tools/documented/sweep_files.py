@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from minrl.analysis.imports.study_file import description
+from minrl.extras.imports.study_file import description
 from minrl.sweeps.file.schema import REQUIRED_KEYS, SWEEP_KEYS
 from tools.documented.texts import format_table
 

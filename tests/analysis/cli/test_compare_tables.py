@@ -8,7 +8,7 @@ import pytest
 
 from tests.conftest import Minrl
 
-DATA = Path(__file__).parents[1] / "imports" / "data"
+DATA = Path(__file__).parents[2] / "extras" / "imports" / "data"
 SCORES = str(DATA / "final_scores.csv")
 
 

@@ -9,7 +9,7 @@ import pytest
 from minrl import ConfigError, open_study
 from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.provenance import Provenance, read_provenance
-from minrl.analysis.publication.summary import render_gate_summary
+from minrl.extras.gate.summary import render_gate_summary
 from tests.analysis.compare.test_conditions import FAILING, GATE, NEW, OLD, curves, table
 
 

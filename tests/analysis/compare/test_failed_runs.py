@@ -12,7 +12,6 @@ from scipy import stats
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.evaluate import evaluate_claims
-from minrl.analysis.compare import requirements
 from minrl.analysis.compare.baseline_table import (
     compare_with_baseline,
     format_difference_rows,
@@ -29,6 +28,7 @@ from minrl.analysis.publication.tables.final import render_final_scores_markdown
 from minrl.analysis.runs import IMPORTED, Runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.extras.gate import requirements
 from tests.analysis.conftest import ACCURACY, ENTROPY, KL, SCORE, Planted
 
 NAMES = {name: name for name in ("old", "new", "other")}

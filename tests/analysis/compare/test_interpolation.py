@@ -9,10 +9,10 @@ from benchmarks.interpolation import simulate_equal_curves
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.evaluate import evaluate_claims
-from minrl.analysis.compare import requirements
 from minrl.analysis.compare.comparisons import Comparisons, compare_variants
 from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.measures.x_axis import XAxis
+from minrl.extras.gate import requirements
 
 TOKENS = XAxis.generated_tokens
 

@@ -7,13 +7,13 @@ import pytest
 from scipy import stats
 
 from benchmarks.few_seeds import compare_final_scores
-from minrl.analysis.compare import requirements
 from minrl.analysis.compare.advice import NextStep, NextStepKind, suggest_next_step
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.more_seeds import StudyDesign, design_follow_up, forecast_new_seeds, format_plus_minus
 from minrl.analysis.compare.ranking import apply_holm_correction
 from minrl.analysis.statistics.looks import PlannedLooks
 from minrl.analysis.statistics.means import estimate_mean
+from minrl.extras.gate import requirements
 
 SD = 0.02  # of a pair's difference
 

@@ -15,7 +15,6 @@ import pytest
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, HypothesisKind
 from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.compare.baseline_table import compare_with_baseline, summarize_row_issues
-from minrl.analysis.compare.baselines import save_baseline
 from minrl.analysis.compare.comparisons import Comparisons, compare_variants
 from minrl.analysis.compare.contrast import compare_at_all_endpoints, summarize_contrast
 from minrl.analysis.figures.findings import describe_baseline_differences
@@ -25,6 +24,7 @@ from minrl.analysis.publication.verdicts.files import build_claim_tests_frame
 from minrl.analysis.runs import Runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.extras.gate.baselines import save_baseline
 from tests.analysis.conftest import SCORE
 
 if TYPE_CHECKING:

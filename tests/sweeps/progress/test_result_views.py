@@ -11,7 +11,6 @@ import pytest
 from rich.console import Console
 
 from minrl import open_study
-from minrl.analysis.compare.baselines import save_baseline
 from minrl.analysis.compare.best_values import measure_gains
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.runs.source import open_sources
@@ -22,6 +21,7 @@ from minrl.core.files import write_checksummed_json
 from minrl.core.run_score import ACCURACY, MEAN_SCORE, choose_measure
 from minrl.dashboards.documents import build_document
 from minrl.dashboards.documents.session import DashboardSession
+from minrl.extras.gate.baselines import save_baseline
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.progress.mlflow_summary import build_mlflow_summary
 from minrl.sweeps.progress.sweep_result import build_sweep_summary_table, describe_sweep

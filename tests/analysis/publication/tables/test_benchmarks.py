@@ -8,7 +8,6 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from minrl.analysis.compare import requirements as require
 from minrl.analysis.compare.baseline_table import compare_with_baseline
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.ranking import rank_variants
@@ -20,6 +19,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.api.study import Study
 from minrl.core.errors import ConfigError
+from minrl.extras.gate import requirements as require
 from tests.analysis.single import imported
 
 A, B = "val/a/average_at_1", "val/b/average_at_1"

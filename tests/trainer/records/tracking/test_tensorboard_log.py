@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from minrl.analysis.imports.formats.tensorboard import read_events
+from minrl.extras.imports.formats.tensorboard import read_events
 from minrl.trainer.records.directory import LifecycleState
 from minrl.trainer.records.tracking.background import TENSORBOARD_DIR, TensorboardLog
 

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.formats.wandb_files import merge_resumed_runs, read_wandb_file
+from minrl.extras.imports import LoggedRun
+from minrl.extras.imports.formats.wandb_files import merge_resumed_runs, read_wandb_file
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import LifecycleState, TrialRecord
 from minrl.trainer.records.samples import SampleRow, write_samples

@@ -1,0 +1,121 @@
+"""Reads files, folders and servers of other tools as one study."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from minrl.analysis.measures.name_words import is_metric_name
+from minrl.analysis.runs import IMPORTED
+from minrl.analysis.runs.read_options import ROW_NUMBER, ReadOptions
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.values import join_truncated
+from minrl.extras.imports import FileProgress, LoggedRun
+from minrl.extras.imports.detection.assemble import assemble_study
+from minrl.extras.imports.detection.doubts import collect_detection_doubts
+from minrl.extras.imports.detection.families import FamilySelection, select_file_families
+from minrl.extras.imports.detection.joining import join_run_pieces
+from minrl.extras.imports.detection.labelling import GENERIC_KINDS
+from minrl.extras.imports.detection.names import make_pattern_mismatch_error
+from minrl.extras.imports.detection.report import (
+    collect_import_notes,
+    format_detection_report,
+    serialize_import_choices,
+)
+from minrl.extras.imports.detection.roles import ATTEMPT, RUN_PER_COLUMN
+from minrl.extras.imports.detection.sources import FILE_KINDS, SourceContents, read_sources
+from minrl.extras.imports.pieces import ImportDoubt, ImportNote, StepRepair
+from minrl.extras.imports.study import ImportResult
+
+_ATTEMPTS_AS_VARIANTS = f"the step counter starts again in one file. Is each attempt a variant (--variant {ATTEMPT})?"
+
+
+def detect_study(
+    sources: Sequence[str],
+    options: ReadOptions,
+    name: str,
+    command: str = "compare",
+    progress: FileProgress | None = None,
+) -> ImportResult:
+    """All of these sources as one study. Advice names `command`. Raises `ConfigError` if they form no study."""
+    contents = read_sources(sources, options, progress)
+    selection = select_file_families(contents, options)
+    _check_options_used(contents, selection, options)
+    split_by = _detect_multi_run_layout(selection) if options.variant is None and options.seed is None else None
+    if split_by is not None and len(selection.used[0].variants) == 1:
+        retried = detect_study(sources, replace(options, variant=split_by), name, command, progress)
+        if len({cell.variant for cell in retried.study.cells}) > 1:
+            line = f"  the file has several runs, one for each of its {split_by.removesuffix('s')}s"
+            doubts = list(retried.doubts)
+            if split_by == ATTEMPT:  # the files do not name these variants
+                doubts.append(ImportDoubt(_ATTEMPTS_AS_VARIANTS))
+            return replace(retried, lines=[*retried.lines, line], doubts=doubts)
+    study, warnings, notes = assemble_study(
+        name, join_run_pieces(selection.used, options.newest), options.until, options.axes
+    )
+    if split_by == ATTEMPT:
+        question = "" if options.newest else "the step counter starts again in one file. Is each attempt its own run?"
+        notes.append(
+            ImportNote("attempts may also be runs of their own", "As seeds", ("--seed", ATTEMPT), question=question)
+        )
+    warnings += dict.fromkeys(line for family in selection.used for part in family.parts for line in part.warnings)
+    notes = collect_import_notes(selection, notes)
+    if choices := serialize_import_choices(notes, selection):
+        study = replace(study, plan={IMPORTED: {**study.plan[IMPORTED], "choices": choices}})
+    if benchmark := next((family.only_benchmark for family in selection.used if family.only_benchmark), None):
+        study = replace(study, plan={IMPORTED: {**study.plan[IMPORTED], "only_benchmark": benchmark}})
+    lines = format_detection_report(study, contents, selection, notes, [command, *sources], options)
+    doubts = collect_detection_doubts(study, contents, selection, notes, options)
+    return ImportResult(study, lines, warnings, doubts, selection.used, contents.root)
+
+
+def _detect_multi_run_layout(selection: FamilySelection) -> str | None:
+    """`ATTEMPT` or `RUN_PER_COLUMN` if one file may hold several runs: one after the other, or one in each column."""
+    main = selection.used[0]
+    if any(StepRepair.RESTARTED in part.notes for part in main.parts):
+        return ATTEMPT
+    is_single_curve = len(main.parts) == 1 == len(main.placed) and main.parts[0].kind in GENERIC_KINDS
+    is_single_curve = is_single_curve and main.parts[0].counter is not None and main.placed[0].piece.run.has_curves
+    return (
+        RUN_PER_COLUMN
+        if is_single_curve and len(main.metrics) > 1 and not any(map(is_metric_name, main.metrics))
+        else None
+    )
+
+
+def _check_options_used(contents: SourceContents, selection: FamilySelection, options: ReadOptions) -> None:
+    """Raises `ConfigError` for an option that has had no effect."""
+    used = {option for family in selection.used for option in family.used_options}
+    if options.pattern and "--pattern" not in used:
+        raise make_pattern_mismatch_error(selection.used[0].placed[0].label, options.pattern)
+    column_options = [
+        ("--variant", options.variant),
+        ("--seed", options.seed),
+        *(("--axis", axis) for axis in options.axes),
+    ]
+    runs = [piece.run for part in contents.parts for piece in part.pieces]
+    used |= {f"--step {part.counter}".lower() for part in contents.parts} | {f"--step {ROW_NUMBER}"}
+    for option, name in (*column_options, ("--step", options.step)):
+        if name is not None and not {f"{option} {name}", f"{option} {name}".lower()} & used:
+            names = list(dict.fromkeys(key for run in runs for key in (*run.settings, *run.tags, *run.metrics)))
+            hint = f"; there are {join_truncated(names, 12)}" if names else ""
+            raise ConfigError(f"{option} {name}: no such column or parameter{did_you_mean(name, names, 3)}{hint}")
+
+
+def read_trainer_logs(path: Path, kind: str | None = None) -> list[LoggedRun]:
+    """The runs in the logs of a trainer that may still be writing: only values with steps, of the first kind of files.
+
+    Raises `ConfigError` if there are none.
+    """
+    options = ReadOptions(kind=kind)
+    contents = read_sources([str(path)], options)
+    parts = [replace(part, pieces=[piece for piece in part.pieces if piece.has_steps]) for part in contents.parts]
+    parts = [part for part in parts if part.metrics and not part.is_counted and part.kind != "markdown"]
+    if not parts:
+        raise ConfigError(f'{path} has no values with steps: add a whole number as "step" to each line or row')
+    first = min((part.kind for part in parts), key=FILE_KINDS.index)
+    contents.parts = [part for part in parts if part.kind == first]
+    return [
+        entry.run for entry in join_run_pieces(select_file_families(contents, options).used, newest=True).runs.values()
+    ]

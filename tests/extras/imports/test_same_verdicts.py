@@ -1,0 +1,28 @@
+"""Runs of ours that were exported to a CSV file and imported have the same differences, to the last digit."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from minrl.analysis.runs.archive import read_archive
+from minrl.api.opening import BUILT_IN_ARCHIVE
+from minrl.api.study import Study
+from tests.extras.imports.reading import read
+
+
+@pytest.mark.parametrize("form", ["a row a step", pytest.param("a row a value", marks=pytest.mark.long)])
+def test_exported_runs_have_equal_differences(tmp_path: Path, form: str) -> None:
+    (runs,) = read_archive(BUILT_IN_ARCHIVE, "positive_only", ["val/all/average_at_*", "rollout/entropy"])
+    runs = runs.select(["grpo", "raftpp"])
+    ours, file = Study([runs]), tmp_path / "runs.csv"
+    metrics = ours.metrics
+    if form == "a row a step":
+        metrics = metrics.astype({"variant": str, "key": str})
+        metrics = metrics.pivot(index=["variant", "seed", "step"], columns="key", values="value").reset_index()
+    metrics.to_csv(file, index=False)
+    study, warnings = read(file)
+    assert warnings == []
+    theirs = Study([study.runs()])
+    assert theirs.table("grpo").frame.equals(ours.table("grpo").frame)
