@@ -85,7 +85,7 @@ def find_outdated_reason(environment: Mapping[str, Any], read_settings: Callable
     if environment.get("origin"):
         return "it kept the cleaning of a release before 0.7" if _has_old_cleaning(read_settings()) else None
     part = _find_corrected_part(read_settings(), label in _SINCE_EXACT_LORA, "episode_version" in environment)
-    return part and f"it was trained before minrl 0.8, and {part} has been corrected since (see the changelog)"
+    return part and f"it was trained before minrl 0.8, and {part} has been corrected since (see docs/upgrading.md)"
 
 
 def _has_old_cleaning(settings: Mapping[str, Any]) -> bool:
