@@ -20,7 +20,7 @@ import torch
 from torch import Tensor
 
 MIN_ONEDNN_PRODUCTS = 2**22  # multiplications; a call of oneDNN takes longer to start
-MIN_PACKED_WEIGHT = 2**18  # numbers; for smaller weights, rearranging does not pay
+MIN_PACKED_WEIGHT = 2**16  # numbers; for smaller weights, rearranging does not pay
 TYPICAL_ROWS = 16  # oneDNN chooses the layout of a packed weight for this many, and accepts any number
 MAX_COPY_NUMEL = 2**20  # numbers; a larger matrix is converted to float32 in parts, which stay in the cache
 

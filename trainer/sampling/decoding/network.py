@@ -125,12 +125,15 @@ class NativeDecoder:
         def attend(layer_index: int, queries: Tensor, keys_values: Tensor) -> Tensor:
             """Treats the queries of a group like a sequence, because all of them use the same keys.
 
-            So no keys are copied.
+            So no keys are copied. For so few float32 queries on a CPU, separate operations are faster than torch's
+            fused kernel. Other types need that kernel, which computes scores in float32.
             """
             keys, values = cache.append(layer_index, write_indices, keys_values, reach)
-            return _compute_decode_attention(queries.unflatten(1, (self.kv_heads, -1)), keys, values, mask).flatten(
-                1, 2
-            )
+            queries = queries.unflatten(1, (self.kv_heads, -1))
+            if queries.dtype is not torch.float32 or queries.is_cuda:
+                return functional.scaled_dot_product_attention(queries, keys, values, mask, scale=1.0).flatten(1, 2)
+            scores = torch.matmul(queries, keys.transpose(-1, -2)).add_(mask)
+            return cache.sum_values(layer_index, torch.softmax(scores, -1)).flatten(1, 2)
 
         return self._forward(tokens, self._rotations[position_ids], attend)
 
@@ -166,19 +169,6 @@ class NativeDecoder:
 
     def _rms_norm(self, states: Tensor, weight: Tensor) -> Tensor:
         return functional.rms_norm(states, weight.shape, weight, self.eps).to(self.dtype)
-
-
-def _compute_decode_attention(queries: Tensor, keys: Tensor, values: Tensor, mask: Tensor) -> Tensor:
-    """The attention result [R, Hkv, G, d] for scaled queries. `mask` [R, 1, 1, L] is added to their scores.
-
-    For one or a few float32 queries on a CPU, two matrix products and a softmax are faster than torch's fused kernel:
-    by 1.3 to 1.9 times with 35 to 60 keys, and equally fast with a thousand. Other types need the fused kernel, which
-    computes scores in float32.
-    """
-    if queries.dtype is not torch.float32 or queries.is_cuda:
-        return functional.scaled_dot_product_attention(queries, keys, values, attn_mask=mask, scale=1.0)
-    scores = torch.matmul(queries, keys.transpose(-1, -2))
-    return torch.matmul(torch.softmax(scores.add_(mask), -1), values)
 
 
 def _extract_layer_weights(layer: Any, dtype: torch.dtype, order: Tensor) -> DecoderLayerWeights:
