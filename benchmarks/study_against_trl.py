@@ -2,10 +2,10 @@
 
     python -m benchmarks.study_against_trl short|long asdiv.jsonl [--folder study_against_trl]
 
-One side is `minrl sweep`, with Ray Tune, MLflow and the report. The other starts a script for each run, one after the
-other, with all cores. Both train the same model in float32, on the same problems, with one update in a step and no KL
-loss. Both evaluate the same problems, and save their weights. The wall time includes the start-up, but not the base
-model: for short answers, it has learned their format before. TRL comes from `benchmarks.peer.environment`.
+One side is `minrl sweep`, with Ray Tune, MLflow and the report. The other starts a script for each run. Both run one
+training on each core, of the same model in float32, on the same problems, with one update in a step and no KL loss.
+Both evaluate the same problems, and save their weights. The wall time includes the start-up, but not the base model:
+for short answers, it has learned their format before. TRL comes from `benchmarks.peer.environment`.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ import subprocess
 import sys
 import time
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from itertools import product
 from pathlib import Path
 from statistics import fmean
 
@@ -108,16 +108,15 @@ def write_sweep_file(case: StudyCase, work: StepWorkload, folder: Path) -> Path:
     return file
 
 
-def run_logged(command: list[str], log: Path, threads: int) -> None:
-    environment = build_subprocess_env() | {"OMP_NUM_THREADS": str(threads), "OMP_WAIT_POLICY": "ACTIVE"}
-    with log.open("a") as output:
-        subprocess.run(command, env=environment, stdout=output, stderr=subprocess.STDOUT, check=True)
+def run_logged(command: list[str], log: Path) -> None:
+    with log.open("w") as output:
+        subprocess.run(command, env=build_subprocess_env(), stdout=output, stderr=subprocess.STDOUT, check=True)
 
 
 def time_minrl(case: StudyCase, work: StepWorkload, folder: Path) -> tuple[float, Mapping[str, list[RunScores]]]:
     command = [sys.executable, "-m", "minrl", "sweep", str(write_sweep_file(case, work, folder))]
     start = time.monotonic()
-    run_logged([*command, "--runs-dir", str(folder / "runs")], folder / "minrl.log", threads=1)
+    run_logged([*command, "--runs-dir", str(folder / "runs")], folder / "minrl.log")
     seconds = time.monotonic() - start
     final_key = keys.final_key(keys.VAL_ALL, keys.average_at(FINAL_K))
     metrics = minrl.open_study("study", runs_dir=folder / "runs").metrics
@@ -130,16 +129,19 @@ def time_minrl(case: StudyCase, work: StepWorkload, folder: Path) -> tuple[float
 
 def time_trl(case: StudyCase, work: StepWorkload, folder: Path) -> tuple[float, Mapping[str, list[RunScores]]]:
     script = [str(ensure_trl_python()), "-m", "benchmarks.peer.their_run"]
-    cores, scores = len(os.sched_getaffinity(0)), {name: list[RunScores]() for name in VARIANTS}
-    start = time.monotonic()
-    for (name, (_, scale_rewards)), seed in product(VARIANTS.items(), SEEDS):
-        output = folder / f"trl-{name}-{seed}"
+
+    def train(variant: str, seed: int) -> RunScores:
+        output = folder / f"trl-{variant}-{seed}"
         output.mkdir()
-        replace(work, seed=seed, threads=cores).write(output / "work.json")
-        arguments = (output, scale_rewards, case.steps, case.curve_problems, case.final_problems)
-        run_logged([*script, *map(str, arguments)], folder / "trl.log", cores)
-        scores[name].append(RunScores(**json.loads((output / "scores.json").read_text())))
-    return time.monotonic() - start, scores
+        replace(work, seed=seed).write(output / "work.json")
+        arguments = (output, VARIANTS[variant][1], case.steps, case.curve_problems, case.final_problems)
+        run_logged([*script, *map(str, arguments)], output / "trl.log")
+        return RunScores(**json.loads((output / "scores.json").read_text()))
+
+    start = time.monotonic()
+    with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
+        runs = {name: [pool.submit(train, name, seed) for seed in SEEDS] for name in VARIANTS}
+    return time.monotonic() - start, {name: [run.result() for run in seeds] for name, seeds in runs.items()}
 
 
 def main() -> None:
