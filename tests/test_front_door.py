@@ -58,7 +58,7 @@ def test_help_suggests_a_command_that_the_installation_has(
 def test_lists_of_sweeps_start_with_those_for_new_users(minrl: Minrl, command: str) -> None:
     names = re.findall(r"^([a-z]\w+) +\S", minrl(command).stdout.partition("Scales:")[0], re.MULTILINE)
     assert tuple(names[:5]) == STARTER_SWEEPS
-    assert sorted(names) == sorted(path.stem for path in SPECS_DIR.glob("*.yaml"))
+    assert sorted(names) == sorted(path.stem for path in SPECS_DIR.rglob("*.yaml"))
 
 
 def test_an_unknown_sweep_lists_those_for_new_users_first(minrl: Minrl) -> None:

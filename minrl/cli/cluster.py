@@ -106,21 +106,21 @@ def _submit_to_ray(
     file: str, arguments: list[str], address: str, runs_dir: str, wait: bool, requirements: Path | None
 ) -> None:
     from minrl.core.terminal import open_console
-    from minrl.sweeps.file.spec import SPECS_DIR, find_sweep_file, load_spec
+    from minrl.sweeps.file.spec import find_sweep_file, load_spec
     from minrl.sweeps.other_trainers.consent import ALLOW_COMMAND, confirm_command
     from minrl.sweeps.ray_tune.clusters.jobs import connect_to_job_server, stream_job_logs, submit_job
 
     if not PurePosixPath(runs_dir).is_absolute():
         raise ConfigError(f"--runs-dir {runs_dir} is a path on the cluster's nodes: write it from /, as /shared/runs")
     path = find_sweep_file(file)
-    spec, built_in = load_spec(path), path.parent == SPECS_DIR
+    spec = load_spec(path)
     options = [option for option in arguments if option != "--detach"]  # the cluster would end such a process
     wait = wait and "--detach" not in arguments
-    if spec.program is not None and not built_in and ALLOW_COMMAND not in options:
+    if spec.program is not None and not spec.is_built_in and ALLOW_COMMAND not in options:
         confirm_command(spec)  # here, because the cluster has no terminal
         options = [*options, ALLOW_COMMAND]
     console, client = open_console(), connect_to_job_server(address)
-    job = submit_job(client, spec, None if built_in else path, runs_dir, options, requirements)
+    job = submit_job(client, spec, None if spec.is_built_in else path, runs_dir, options, requirements)
     console.print(f"{spec.name} runs at {address} as {job}", soft_wrap=True)
     exit_code = stream_job_logs(client, job, console) if wait else None
     if exit_code is None:

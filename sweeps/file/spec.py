@@ -44,7 +44,8 @@ from minrl.trainer.config.model import parse_variant_at_step
 from minrl.trainer.custom_code.loading import find_module_file, split_function_names
 
 SPECS_DIR = Path(__file__).parents[1] / "specs"
-STARTER_SWEEPS = ("demo", "quickstart", "dapo_parts", "paper_asdiv", "paper_small")  # those that a new user needs
+SIDE_STUDIES_DIR = SPECS_DIR / "side_studies"
+STARTER_SWEEPS = ("demo", "quickstart", "dapo_parts", "ablations_asdiv", "paper_small")  # those that a new user needs
 LABEL_PATTERN = re.compile(r"[A-Za-z0-9_.+-]+")
 MAX_LABEL_LENGTH = 80  # labels are part of folder names, which can have 255 characters
 # Other names in a runs folder: runs of `minrl train`, downloaded models, MLflow's store, and results of the analysis.
@@ -114,8 +115,8 @@ class SweepSpec:
 
     @property
     def folder(self) -> Path:
-        """The folder of the file, which may also contain modules that it uses."""
-        return Path(self.source).parent
+        """The folder with the modules and scripts that it names: that of its file, unless it is built in."""
+        return _find_code_folder(Path(self.source))
 
     @property
     def is_built_in(self) -> bool:
@@ -212,14 +213,23 @@ class SweepSpec:
         return [name for value in (*override_values, *axis_values) for name in split_function_names(str(value))]
 
 
+def _find_code_folder(sweep_file: Path) -> Path:
+    """Built-in sweeps share one folder of code. Their trials record its paths, so moving a script counts as an edit."""
+    return SPECS_DIR if sweep_file.parent == SIDE_STUDIES_DIR else sweep_file.parent
+
+
+def list_built_in_files() -> dict[str, Path]:
+    """The file of each built-in sweep, by name."""
+    return {file.stem: file for folder in (SPECS_DIR, SIDE_STUDIES_DIR) for file in folder.glob("*.yaml")}
+
+
 def list_built_in_sweeps() -> list[str]:
     """The names of the built-in sweeps: `STARTER_SWEEPS`, and then the others in alphabetical order."""
-    names = {path.stem for path in SPECS_DIR.glob("*.yaml")}
-    return [*STARTER_SWEEPS, *sorted(names.difference(STARTER_SWEEPS))]
+    return [*STARTER_SWEEPS, *sorted(list_built_in_files().keys() - STARTER_SWEEPS)]
 
 
 def list_built_in_modules(spec: SweepSpec) -> list[Path]:
-    """The code next to a built-in sweep that it names. A copy of the sweep in another folder needs copies of it."""
+    """The code that a built-in sweep names. A copy of the sweep in another folder needs copies of it."""
     if not spec.is_built_in:
         return []
     modules = {find_module_file(name.partition(":")[0], SPECS_DIR) for name in spec.code_names}
@@ -245,9 +255,10 @@ def find_sweep_file(name: str) -> Path:
     if path.suffix == ".zip":
         raise ConfigError(f"{name} is an archive, not a sweep file: to continue its study, run `minrl init {name}`")
     if path.is_file():
-        return path
-    if name in list_built_in_sweeps():
-        return SPECS_DIR / f"{name}.yaml"
+        is_side_study = path.parent.resolve() == SIDE_STUDIES_DIR.resolve()  # only as a built-in one, it finds its code
+        return SIDE_STUDIES_DIR / path.name if is_side_study else path
+    if name in list_built_in_files():
+        return list_built_in_files()[name]
     sibling_files = [str(file) for file in path.parent.glob("*.y*ml")] if path.parent.is_dir() else []
     hint = did_you_mean(str(path), sibling_files) or did_you_mean(name, list_built_in_sweeps())
     raise ConfigError(f"no sweep file {name!r}{hint}: give a path, or one of {', '.join(list_built_in_sweeps())}")
@@ -295,7 +306,7 @@ def _build_spec(content: Any, source: str) -> SweepSpec:
     if isinstance(content, dict) and {"command", "variants"} <= content.keys():
         content = {**content, **parse_command_settings(read_yaml(Path(source), as_text=True))}
     check_schema(content, SWEEP_SCHEMA)
-    program = parse_program_config(content, Path(source).parent)
+    program = parse_program_config(content, _find_code_folder(Path(source)))
     return SweepSpec(
         source=source,
         name=parse_sweep_name(content["name"]),

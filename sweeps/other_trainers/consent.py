@@ -14,7 +14,7 @@ from minrl.core.files import write_atomically
 from minrl.core.masking import find_secrets, mask_secrets
 from minrl.core.terminal import escape_unprintable
 from minrl.sweeps.file.command import format_command_setting
-from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec
+from minrl.sweeps.file.spec import SweepSpec
 from minrl.trainer.config.external_trainer import list_command_placeholders
 from minrl.trainer.custom_code.approved_hashes import ALLOWED_CODE_FILE, read_json_or_empty
 from minrl.trainer.records.content_hashes import command_fingerprint, hash_json
@@ -34,7 +34,7 @@ def require_command_consent(spec: SweepSpec, runs_dir: Path, allowed: bool) -> N
     if program.evaluate:
         agreed_to.append(program.evaluate)
     consent_key = f"command {hash_json(agreed_to)}"
-    if Path(spec.source).parent == SPECS_DIR or consent_key in read_json_or_empty(runs_dir / ALLOWED_CODE_FILE):
+    if spec.is_built_in or consent_key in read_json_or_empty(runs_dir / ALLOWED_CODE_FILE):
         return
     if not allowed:
         confirm_command(spec)

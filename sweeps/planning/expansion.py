@@ -50,7 +50,7 @@ def expand_sweep(
         part = select_variants(spec, variants)  # with the variants that these continue
         trials = apply_recorded_settings(part, expand_to_trials(part, seeds, missing, runs_dir), history, retrained)
         wanted = [trial for trial in trials if trial.identity.variant in variants]
-        return attach_code(wanted, Path(spec.source), has_storage)
+        return attach_code(wanted, spec.folder / Path(spec.source).name, has_storage)
 
     trials = []
     for variant, kept in _find_kept_code(spec, choices, history).items():

@@ -15,7 +15,14 @@ from minrl.core.files import default_runs_directory
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import pluralize
 from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
-from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, list_built_in_sweeps, load_spec, parse_sweep_name
+from minrl.sweeps.file.spec import (
+    SPECS_DIR,
+    SweepSpec,
+    list_built_in_files,
+    list_built_in_sweeps,
+    load_spec,
+    parse_sweep_name,
+)
 from minrl.sweeps.file.writing import format_commented_sweep, write_new_sweep_file
 from minrl.sweeps.planning.estimate.needs import print_warning
 from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, forecast_sweep_totals
@@ -56,7 +63,7 @@ def init_sweep_file(
         raise ConfigError(f"--out {file} must be a file that ends with .yaml")
     if gpu_hours is not None and changes.seeds is not None:
         raise ConfigError("--gpu-hours chooses the seeds: leave out either it or --seeds")
-    original = load_spec(SPECS_DIR / f"{name}.yaml")
+    original = load_spec(list_built_in_files()[name])
     spec, notes = apply_sweep_changes(original, changes)
     spec = replace(spec, name=parse_sweep_name(file.stem))
     try:

@@ -15,7 +15,7 @@ from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.keys import EVALUATIONS
 from minrl.core.seeds import parse_seeds
 from minrl.sweeps.file.changes import ALL_TRIALS, NO_CHANGES, SweepChanges, TrialSelection, select_variants
-from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, list_built_in_sweeps, load_spec
+from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, list_built_in_files, load_spec
 from minrl.sweeps.file.values import parse_tuning_record
 from minrl.sweeps.planning.evaluations import list_evaluated_configs, read_planned_evaluations
 from minrl.sweeps.planning.kept_code import list_unallowed_files
@@ -98,12 +98,13 @@ def rebuild_submitted_spec(record: SubmissionRecord, runs_dir: Path) -> SweepSpe
         overrides=tuple(plan["overrides"]),
         concurrency=record.concurrency,
         about=plan.get("about", ""),
-        program=replace(program, folder=str(source.parent), values={}) if program.command else None,
         tuned=parse_tuning_record(plan.get("tuned")),
         tags=plan.get("tags", {}),
         evaluations={name: planned.settings for name, planned in read_planned_evaluations(plan).items()},
         upload=tuple(plan.get("upload", ())),
     ).with_axes(plan["axes"])
+    if program.command:
+        spec = replace(spec, program=replace(program, folder=str(spec.folder), values={}))
     with suppress(ConfigError, OSError):  # the present branch may have another file, or none
         if (present := load_spec(source)).name == spec.name:  # earlier releases did not record the scheduling
             spec = replace(spec, notify=present.notify, price=present.price, **describe_scheduling(present))
@@ -115,8 +116,8 @@ def rebuild_submitted_spec(record: SubmissionRecord, runs_dir: Path) -> SweepSpe
 def find_submitted_file(record: SubmissionRecord, runs_dir: Path) -> Path:
     """Where the sweep file is, also if its project has moved without the runs folder. The file need not exist."""
     name = Path(record.plan["file"]).name
-    if name in list_built_in_sweeps() and Path(record.folder).name == SPECS_DIR.name:
-        return SPECS_DIR / f"{name}.yaml"
+    if name in list_built_in_files() and Path(record.folder).name == SPECS_DIR.name:
+        return list_built_in_files()[name]
     if Path(record.folder).is_dir():
         return Path(record.folder, name)
     for folder in (Path.cwd(), runs_dir.parent):

@@ -23,7 +23,7 @@ from minrl.core.masking import MASK, is_masked, mask_secrets
 from minrl.core.values import format_scalar
 from minrl.sweeps.file.command import format_command_setting
 from minrl.sweeps.file.overrides import format_override as format_override
-from minrl.sweeps.file.spec import SPECS_DIR, Scalar, SweepSpec
+from minrl.sweeps.file.spec import Scalar, SweepSpec
 from minrl.sweeps.file.values import MAX_TRIALS
 from minrl.sweeps.planning import commands as external
 from minrl.sweeps.planning.axes import list_axis_values
@@ -439,7 +439,7 @@ def build_plan(spec: SweepSpec, trials: Sequence[PlannedTrial], code_hash: str) 
 def get_sweep_cli_argument(spec: SweepSpec) -> str:
     """The argument with which `minrl sweep` runs this sweep: its file, or the name of a built-in one."""
     file = Path(spec.source)
-    return file.stem if file.parent == SPECS_DIR else str(file)
+    return file.stem if spec.is_built_in else str(file)
 
 
 def build_plan_entries(trials: Iterable[PlannedTrial]) -> list[dict[str, Any]]:

@@ -1,1 +1,1 @@
-"""Built-in sweep files, and the scripts that some of them run."""
+"""The main built-in sweeps, the others in side_studies/, and the scripts that any of them name."""

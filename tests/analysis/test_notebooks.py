@@ -22,6 +22,7 @@ from minrl import Study
 from minrl.analysis.claims.brief import list_claim_caveats
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
+from minrl.sweeps.file.spec import find_sweep_file
 from tests.analysis.conftest import SCORE
 from tests.analysis.simulated_sweeps import simulate_built_in_sweep, simulate_sweep
 from tests.sweeps.conftest import ROOT, SECOND_LONG
@@ -234,7 +235,7 @@ def test_figures_fit_the_window_of_a_notebook(asdiv, monkeypatch):
 
 @pytest.mark.parametrize("sweep", [pytest.param("paper", marks=pytest.mark.thorough), "paper_small"])
 def test_notebooks_answer_on_the_sweeps_of_the_paper(sweep, planted, monkeypatch):
-    variants = yaml.safe_load((ROOT / "sweeps" / "specs" / f"{sweep}.yaml").read_text())["variants"]
+    variants = yaml.safe_load(find_sweep_file(sweep).read_text())["variants"]
     study = Study(
         [planted({variant: {SCORE: 0.1 * (variant != "shuffled_rewards")} for variant in variants}, sweep=sweep)]
     )

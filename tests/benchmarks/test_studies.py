@@ -10,7 +10,7 @@ from scipy import stats
 from benchmarks.bench import MEASURED_DIR
 from minrl import open_study
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
-from minrl.sweeps.file.spec import SPECS_DIR, load_spec
+from minrl.sweeps.file.spec import find_sweep_file, load_spec
 
 HARD = BUILT_IN_ARCHIVES_DIR / "hard_word_problems.zip"
 NEW_SEEDS = MEASURED_DIR / "hard_word_problems_confirm.zip"
@@ -25,7 +25,7 @@ NEW_SEEDS = MEASURED_DIR / "hard_word_problems_confirm.zip"
     ],
 )
 def test_a_study_has_each_planned_trial_once_on_one_base_model(sweep, archive):
-    spec, [runs] = load_spec(SPECS_DIR / f"{sweep}.yaml"), read_archive(archive)
+    spec, [runs] = load_spec(find_sweep_file(sweep)), read_archive(archive)
     table = runs.runs
     assert sorted(zip(table["variant"], table["seed"], strict=True)) == sorted(product(spec.variants, spec.seeds))
     assert set(table["state"]) == {"done"}
@@ -33,7 +33,7 @@ def test_a_study_has_each_planned_trial_once_on_one_base_model(sweep, archive):
 
 
 def test_the_study_of_all_ablations_has_each_planned_trial_once_and_one_base_model_for_each_seed():
-    spec = load_spec(SPECS_DIR / "ablations_asdiv.yaml")
+    spec = load_spec(find_sweep_file("ablations_asdiv"))
     table = read_archive(BUILT_IN_ARCHIVES_DIR / "ablations_asdiv.zip")[0].runs
     assert sorted(zip(table["variant"], table["seed"], strict=True)) == sorted(product(spec.variants, spec.seeds))
     assert set(table["state"]) == {"done"}

@@ -4,7 +4,7 @@ from dataclasses import asdict
 
 import pytest
 
-from minrl.sweeps.file.spec import SPECS_DIR, load_spec
+from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
 from minrl.trainer.config.compose import compose
@@ -38,7 +38,7 @@ both_studies = pytest.mark.parametrize("sweep", ["ablations_asdiv", "ablations_g
 
 
 def read_algorithm(sweep, variant):
-    spec = load_spec(SPECS_DIR / f"{sweep}.yaml")
+    spec = load_spec(find_sweep_file(sweep))
     return compose(
         [item for item in (*spec.variants[variant], *spec.overrides) if item.startswith("algorithm")]
     ).algorithm

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 import yaml
 
 from minrl.analysis.figures.paper import read_paper_table_1
-from minrl.sweeps.file.spec import SPECS_DIR, list_built_in_sweeps, load_spec
-from minrl.sweeps.planning.trials import expand_to_trials
+from minrl.sweeps.file.spec import SPECS_DIR, find_sweep_file, list_built_in_modules, list_built_in_sweeps, load_spec
+from minrl.sweeps.planning.trials import expand_to_trials, get_sweep_cli_argument
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.preset_files import list_presets
 
@@ -90,7 +91,7 @@ def test_all_built_in_files_are_counted_here() -> None:
 def test_a_built_in_file_expands_to_its_trials(name: str) -> None:
     if name in ("real_model", "lora"):
         pytest.importorskip("reasoning_gym")
-    spec = load_spec(SPECS_DIR / f"{name}.yaml")
+    spec = load_spec(find_sweep_file(name))
     needs_data = name in ("paper_small", "paper_asdiv", "ablations_asdiv", "ablations_gpu")
     trials = expand_to_trials(spec, missing=[] if needs_data else None)
     assert spec.name == name
@@ -101,8 +102,8 @@ def test_a_built_in_file_expands_to_its_trials(name: str) -> None:
 @pytest.mark.parametrize("name", TRIALS)
 def test_a_built_in_file_is_bound_to_no_scale(name: str) -> None:
     """Changing `scale` must be enough: no sizes, rates or steps but in the files that are made for one scale."""
-    spec = load_spec(SPECS_DIR / f"{name}.yaml")
-    assert (SPECS_DIR / f"{name}.yaml").read_text().startswith("# ")
+    spec = load_spec(find_sweep_file(name))
+    assert find_sweep_file(name).read_text().startswith("# ")
     if name not in FOR_ONE_SCALE:
         assert set(spec.overrides) <= AT_ANY_SCALE
         known = ("algorithm", "rollout.refresh_every")
@@ -114,11 +115,11 @@ def test_table_1_has_the_rows_of_the_papers_table_1_in_its_order() -> None:
     rows = read_paper_table_1().query("model == 'Qwen2.5-Math-7B-base' and method != 'Base'")["method"].tolist()
     assert rows == paper
     shipped = ["raft", "raftpp", "dpo", "reinforce", "grpo", "ppo", "reinforce_rej"]
-    assert list(load_spec(SPECS_DIR / "table1.yaml").variants) == shipped
+    assert list(load_spec(find_sweep_file("table1")).variants) == shipped
 
 
 def test_the_two_families_differ_in_their_architecture_and_share_their_shape() -> None:
-    trials = expand_to_trials(load_spec(SPECS_DIR / "families.yaml"), seeds=[0])
+    trials = expand_to_trials(load_spec(find_sweep_file("families")), seeds=[0])
     models = [trial.config.model for trial in trials if trial.identity.variant == "raft"]
     assert [model.architecture for model in models] == ["qwen2", "llama"]
     assert replace(models[0], architecture=models[1].architecture) == models[1]
@@ -127,7 +128,7 @@ def test_the_two_families_differ_in_their_architecture_and_share_their_shape() -
 def test_groups_of_several_sizes_are_compared_at_equal_problems_and_at_equal_samples() -> None:
     sizes = {
         trial.identity.variant: (trial.config.rollout.prompts_per_step, trial.config.rollout.n)
-        for trial in expand_to_trials(load_spec(SPECS_DIR / "group_size.yaml"), seeds=[0])
+        for trial in expand_to_trials(load_spec(find_sweep_file("group_size")), seeds=[0])
     }
     assert {problems for variant, (problems, _) in sizes.items() if "_p" not in variant} == {48}
     assert {problems * n for variant, (problems, n) in sizes.items() if "_p" in variant} == {192}
@@ -136,7 +137,7 @@ def test_groups_of_several_sizes_are_compared_at_equal_problems_and_at_equal_sam
 
 @pytest.mark.parametrize("name", sorted({*TRIALS} - {*OTHER_TRAINERS}))
 def test_a_variant_named_like_a_preset_is_that_preset(name: str) -> None:
-    content = yaml.safe_load((SPECS_DIR / f"{name}.yaml").read_text())
+    content = yaml.safe_load(find_sweep_file(name).read_text())
     for label, overrides in content["variants"].items():
         if label in list_presets("algorithm"):
             assert overrides[0] == f"algorithm={label}"
@@ -145,9 +146,33 @@ def test_a_variant_named_like_a_preset_is_that_preset(name: str) -> None:
 
 @pytest.mark.parametrize("name", sorted({*TRIALS} - {*OTHER_TRAINERS}))
 def test_the_papers_sweeps_name_their_loss_aggregation(name: str) -> None:
-    file = SPECS_DIR / f"{name}.yaml"
+    file = find_sweep_file(name)
     spec = load_spec(file)
     if name in DIVIDING_BY_LENGTH:
         assert "algorithm.loss_agg_mode=seq_mean_token_mean" in spec.overrides
     elif "2504.11343" in file.read_text() and name != "gallery":
         assert "algorithm.loss_agg_mode=token_mean" in spec.overrides
+
+
+def test_each_built_in_name_has_one_file() -> None:
+    assert sorted(file.stem for file in SPECS_DIR.rglob("*.yaml")) == sorted(TRIALS)
+
+
+@pytest.mark.parametrize(
+    ("name", "scripts"), [("remedies", ["ideas.py"]), ("trl_parity", ["trl_parity.py"]), ("ranking", [])]
+)
+def test_a_side_study_has_the_code_at_the_top(name: str, scripts: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(SPECS_DIR.resolve())
+    for argument in (name, f"side_studies/{name}.yaml"):
+        spec = load_spec(find_sweep_file(argument))
+        assert get_sweep_cli_argument(spec) == name
+        assert list_built_in_modules(spec) == [SPECS_DIR / script for script in scripts]
+        assert spec.program is None or Path(spec.program.folder) == SPECS_DIR.resolve()
+
+
+def test_a_users_folder_of_side_studies_has_its_own_code(tmp_path: Path) -> None:
+    file = tmp_path / "specs" / "side_studies" / "ranking.yaml"
+    file.parent.mkdir(parents=True)
+    file.write_text(find_sweep_file("ranking").read_text())
+    spec = load_spec(find_sweep_file(str(file)))
+    assert (spec.is_built_in, spec.folder) == (False, file.parent)

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 from hydra import compose, initialize_config_dir
 
-from minrl.sweeps.file.spec import SPECS_DIR, load_spec
+from minrl.sweeps.file.spec import SPECS_DIR, find_sweep_file, load_spec
 from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config.external_trainer import fill_placeholders
 
@@ -36,7 +36,7 @@ def package(sweep: str) -> Path:
 
 @pytest.mark.parametrize("sweep", ["verl_advantages", "minimal_rl"])
 def test_every_setting_of_a_sweep_exists_in_verl(sweep: str) -> None:
-    trials = expand_to_trials(load_spec(SPECS_DIR / f"{sweep}.yaml"), seeds=[3])
+    trials = expand_to_trials(load_spec(find_sweep_file(sweep)), seeds=[3])
     with initialize_config_dir(str(package(sweep) / "trainer" / "config"), version_base=None):
         for trial in trials:
             program = trial.config.program

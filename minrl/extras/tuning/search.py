@@ -36,7 +36,7 @@ from minrl.extras.tuning.stages import (
     find_parent_variants,
 )
 from minrl.sweeps.file.command import format_command_setting
-from minrl.sweeps.file.spec import SPECS_DIR, Scalar, SweepSpec
+from minrl.sweeps.file.spec import Scalar, SweepSpec
 from minrl.sweeps.file.values import TuningRecord
 from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
 from minrl.sweeps.planning.trials import expand_to_trials, format_override, read_plan
@@ -52,8 +52,8 @@ def build_tuning_sweep(spec: SweepSpec, grid: TuningGrid, seeds: Sequence[int]) 
 
     Raises `ConfigError` for a sweep that cannot be tuned over these settings with these seeds.
     """
-    if spec.program is not None and spec.folder == SPECS_DIR:
-        raise ConfigError(f"{spec.source} is built in: copy it and its script into a folder, and tune the copy")
+    if spec.program is not None and spec.is_built_in:
+        raise ConfigError(f"{spec.name} is built in: run `minrl init {spec.name}`, and tune the copy")
     if spec.program is not None and grid.keys() == DEFAULT_LR_GRID.keys():
         raise ConfigError(
             f"{spec.source} runs a custom trainer: name a value of its command, as in --over lr=1e-6,3e-6"

@@ -21,7 +21,7 @@ from minrl.analysis.measures.endpoints import KEY_PATTERNS
 from minrl.analysis.runs.stores.history import matches_any_glob
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.core.errors import ConfigError
-from minrl.sweeps.file.spec import SPECS_DIR, load_spec
+from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.trainer.config.preset_files import list_presets
 
 CONTENT = yaml.safe_load(CLAIMS_FILE.read_text())
@@ -155,7 +155,7 @@ def test_a_missing_claims_file_is_rejected(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("path", list_sweep_claims_files().values(), ids=lambda path: path.stem)
 def test_built_in_claims_are_of_variants_that_their_sweep_has(path: Path) -> None:
-    catalogue, variants = load_claims(path), load_spec(SPECS_DIR / path.name).variants
+    catalogue, variants = load_claims(path), load_spec(find_sweep_file(path.stem)).variants
     assert {claim.sweeps for claim in catalogue.claims} == {(path.stem,)}
     required = {variant for role, variant in catalogue.roles.items() if role != catalogue.control}
     assert required <= {*variants, UNTRAINED_VARIANT}

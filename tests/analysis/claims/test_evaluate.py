@@ -26,7 +26,7 @@ from minrl.analysis.statistics.means import InferenceScope, estimate_mean
 from minrl.analysis.statistics.power import equivalence_test_power, t_test_power
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.sweeps.file.spec import SPECS_DIR, list_built_in_sweeps, load_spec
+from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps, load_spec
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted
@@ -164,7 +164,7 @@ def test_the_sweep_files_that_a_claim_names_bring_its_runs(claim: Claim) -> None
     if not set(claim.sweeps) <= set(list_built_in_sweeps()):
         assert claim.id in (1, 17)
         return
-    brought = {label for sweep in claim.sweeps for label in load_spec(SPECS_DIR / f"{sweep}.yaml").variants}
+    brought = {label for sweep in claim.sweeps for label in load_spec(find_sweep_file(sweep)).variants}
     assert {catalogue.roles[role] for test in claim.tests for role in test.roles} <= brought
 
 

@@ -10,7 +10,7 @@ import pytest
 
 import minrl
 from minrl.core import keys
-from minrl.sweeps.file.spec import SPECS_DIR, load_spec
+from minrl.sweeps.file.spec import SPECS_DIR, find_sweep_file, load_spec
 from minrl.sweeps.other_trainers.run import run_custom_trainer
 from minrl.sweeps.planning.commands import format_training_command
 from minrl.sweeps.planning.trials import expand_to_trials
@@ -55,7 +55,7 @@ def installed(tmp_path, monkeypatch):
 
 def trial_of(recipe, variant):
     return next(
-        it for it in expand_to_trials(load_spec(SPECS_DIR / f"{recipe}.yaml"), [3]) if it.identity.variant == variant
+        it for it in expand_to_trials(load_spec(find_sweep_file(recipe)), [3]) if it.identity.variant == variant
     )
 
 

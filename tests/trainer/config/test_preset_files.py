@@ -14,7 +14,7 @@ from hydra.core.config_store import ConfigStore
 from omegaconf import OmegaConf
 
 from minrl.core.errors import ConfigError
-from minrl.sweeps.file.spec import SPECS_DIR, list_built_in_sweeps, load_spec
+from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps, load_spec
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose, config_to_dict, is_free_form, override_key
 from minrl.trainer.config.model import TOY_SIZE_SETTINGS
@@ -54,7 +54,7 @@ def by_us(*overrides: str) -> str:
     "name", [pytest.param(name, marks=[pytest.mark.long] * (name != "quickstart")) for name in list_built_in_sweeps()]
 )
 def test_built_in_variants_compose_as_with_hydra(name: str) -> None:
-    spec = load_spec(SPECS_DIR / f"{name}.yaml")
+    spec = load_spec(find_sweep_file(name))
     if spec.program is not None:  # its variants are settings of another trainer
         return
     points = list(itertools.product(*spec.axes.values()))

@@ -1,5 +1,5 @@
 # Several turns with a tool: SmolLM2-135M-Instruct multiplies with a calculator, with TRL's GRPO and Dr. GRPO.
-# An example of a custom trainer. Needs `pip install trl`. Copy this file, trl_calculator.py and trl_train.py.
+# An example of a custom trainer. Needs `pip install trl`. `minrl init trl_calculator` copies it with its scripts.
 name: trl_calculator
 command: &train |
   ls trl_train.py # the script imports it; naming it here makes it part of the trial id

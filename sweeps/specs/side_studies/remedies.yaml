@@ -1,5 +1,5 @@
 # What to do with groups in which every response is wrong: drop them, sample more, give a hint, replay, or avoid them.
-# It is the example of a study with custom methods: copy it with ideas.py, and run `minrl tune` on it first.
+# It is the example of a study with custom methods: `minrl init remedies` copies it with ideas.py. Tune it first.
 #
 # About 90% of the groups are all wrong. All variants are GRPO without the division by length, and drop the groups that
 # stay all wrong. A step of hint generates about 1.85 times the tokens, and one of sample_more 3.55 times. They take
