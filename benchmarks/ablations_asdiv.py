@@ -8,6 +8,7 @@ The tables use pandas and SciPy, but no code of minrl, so they also check `minrl
 from __future__ import annotations
 
 import sys
+import zipfile
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -15,21 +16,14 @@ import numpy as np
 import pandas as pd
 from scipy import stats
 
-from benchmarks.all_wrong import (
-    ENTROPY,
-    KL,
-    ROOT,
-    format_markdown_table,
-    format_points,
-    format_ratio,
-    last_quarter_means,
-    read_runs_and_metrics,
-)
-from benchmarks.paper_asdiv import ACCURACY, BASE_RESPONSES, PASS_AT_4, get_base_score
-
-ARCHIVE = ROOT / "analysis" / "shipped" / "ablations_asdiv.zip"
+ARCHIVE = Path(__file__).parents[1] / "analysis" / "shipped" / "ablations_asdiv.zip"
+ACCURACY = "averaged/all/average_at_4"
 GREEDY = "averaged/all/greedy_accuracy"
-SCORES = {"Sampled": ACCURACY, "Greedy": GREEDY, "pass@4": PASS_AT_4}
+LAST_WEIGHTS = "final/all/average_at_1"
+ENTROPY = "rollout/entropy"
+KL = "rollout/kl_k1"
+SCORES = {"Sampled": ACCURACY, "Greedy": GREEDY, "pass@4": "averaged/all/pass_at_4", "Last weights": LAST_WEIGHTS}
+BASE_RESPONSES = 200 * 4
 OPERATIONS = ("addition", "subtraction", "multiplication", "division")
 SEEDS = range(12, 20)
 VARIANTS = {
@@ -73,6 +67,16 @@ class UnfinishedStudyError(ValueError):
     """The plan has one test at the end, so unfinished runs are not compared."""
 
 
+def read_runs_and_metrics(archive: Path) -> tuple[pd.DataFrame, pd.DataFrame]:
+    """The runs of an archive's only sweep, and their metrics with variant and seed."""
+    with zipfile.ZipFile(archive) as zip_file:
+        [name] = [member for member in zip_file.namelist() if member.endswith("/runs.parquet")]
+        runs, metrics = (
+            pd.read_parquet(zip_file.open(member)) for member in (name, name.replace("/runs.", "/metrics."))
+        )
+    return runs, metrics.merge(runs[["run_id", "variant", "seed"]], on="run_id")
+
+
 def read_study_metrics(archive: Path = ARCHIVE) -> pd.DataFrame:
     """The metrics of all runs, with variant and seed."""
     runs, metrics = read_runs_and_metrics(archive)
@@ -82,6 +86,26 @@ def read_study_metrics(archive: Path = ARCHIVE) -> pd.DataFrame:
     if missing:
         raise UnfinishedStudyError(f"{archive} lacks {len(missing)} of {len(planned)} trials: finish the sweep first")
     return metrics[metrics["run_id"].isin(finished["run_id"])]
+
+
+def last_quarter_means(metrics: pd.DataFrame, key: str) -> pd.DataFrame:
+    """The mean over the last quarter of the steps [seeds, variants]. Final evaluations have only the last step."""
+    last = metrics.groupby("run_id")["step"].transform("max")
+    rows = metrics[(metrics["key"] == key) & (metrics["step"] > 0.75 * last)]
+    means: pd.DataFrame = rows.pivot_table(index="seed", columns="variant", values="value")
+    return means
+
+
+def get_base_score(metrics: pd.DataFrame, key: str) -> float:
+    """The base model's value of a metric of the final evaluation. All runs have the same."""
+    [score] = metrics.loc[metrics["key"] == f"base_final/{key.partition('/')[2]}", "value"].unique()
+    return float(score)
+
+
+def mean_with_t_interval(differences: pd.Series[float]) -> tuple[float, float, float]:
+    """The mean, and the ends of its 95% t interval."""
+    low, high = stats.ttest_1samp(differences, 0).confidence_interval()
+    return float(differences.mean()), float(low), float(high)
 
 
 def compute_contrast(values: pd.DataFrame, variants: Sequence[str], baselines: Sequence[str]) -> pd.Series[float]:
@@ -104,6 +128,19 @@ def compute_share_of_gain(metrics: pd.DataFrame, variant: str, key: str) -> tupl
         return float(means[0] / means[1]), -np.inf, np.inf
     low, high = sorted(np.roots([form[1, 1], -2 * form[0, 1], form[0, 0]]))
     return float(means[0] / means[1]), float(low), float(high)
+
+
+def format_points(differences: pd.Series[float]) -> str:
+    mean, _, high = mean_with_t_interval(100 * differences)
+    return f"{mean:+.1f} ± {high - mean:.1f}".replace("-", "\N{MINUS SIGN}")
+
+
+def format_ratio(log_ratios: pd.Series[float]) -> str:
+    return "\N{MULTIPLICATION SIGN}{:.2f} ({:.2f} to {:.2f})".format(*np.exp(mean_with_t_interval(log_ratios)))
+
+
+def format_markdown_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    return "\n".join(f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *rows))
 
 
 def format_variants_table(metrics: pd.DataFrame) -> str:

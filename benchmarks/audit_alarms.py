@@ -12,7 +12,7 @@ import os
 import sys
 from pathlib import Path
 
-from benchmarks.audited.releases import NEWEST, Settings, installed, recorded
+from benchmarks.audited.releases import Settings, install_trl, record_trl
 from benchmarks.audited.replay import largest_error
 from minrl.extras.audit.expectation import ExpectedFormula
 from minrl.extras.audit.experiment import derive_formula
@@ -66,7 +66,7 @@ def build_expected_formula(changes: str) -> ExpectedFormula:
 
 
 def audit_on_two_processes(settings: Settings, changes: str) -> Audit:
-    python, trl = installed(NEWEST)
+    python, trl = install_trl()
     launcher = [
         str(python),
         "-m",
@@ -88,7 +88,7 @@ def print_audit_row(settings: Settings, audit: Audit, error: str = "") -> None:
 
 def main() -> None:
     print("| Settings | Processes | Outcome | Error of minrl's gradient |\n|---|---|---|---|")
-    recordings = recorded(NEWEST, [settings for settings, _ in CASES])
+    recordings = record_trl([settings for settings, _ in CASES])
     for (settings, changes), recording in zip(CASES, recordings, strict=True):
         audit = audit_recording(recording, build_expected_formula(changes))
         can_replay = audit.settings and not settings.get("lora")

@@ -1,1 +1,1 @@
-"""Runs releases of TRL under the probe of `minrl audit`."""
+"""Runs TRL under the probe of `minrl audit`."""

@@ -7,9 +7,16 @@ import plotly.graph_objects as go
 from layout import GRID, lay_out, save_figure
 from plotly.subplots import make_subplots
 
-from benchmarks.ablations_asdiv import ARCHIVE, GREEDY, VARIANTS, read_study_metrics
-from benchmarks.all_wrong import ENTROPY, last_quarter_means
-from benchmarks.paper_asdiv import ACCURACY, get_base_score
+from benchmarks.ablations_asdiv import (
+    ACCURACY,
+    ARCHIVE,
+    ENTROPY,
+    GREEDY,
+    VARIANTS,
+    get_base_score,
+    last_quarter_means,
+    read_study_metrics,
+)
 from minrl import open_study
 from minrl.analysis.figures.style import BLUE, GREEN, GREY, VERMILLION
 
@@ -19,7 +26,7 @@ COLOURS = {"grpo": VERMILLION, "raftpp": GREEN, "reinforce": BLUE}  # also of th
 LONG_RUNS = {"grpo_long": "grpo", "raftpp_long": "raftpp"}
 MEAN_BAR = {"symbol": "line-ns", "size": 17, "line": {"color": "#222222", "width": 2.5}}
 BASE_LINE = {"color": "#555555", "width": 1.5, "dash": "dot"}
-TITLE = "<b>SmolLM2-135M on ASDiv, after 24 steps</b> (last two rows: 72). Each dot is a seed, and each bar a mean."
+TITLE = "<b>SmolLM2-135M on ASDiv, 24 steps.</b> Accuracies are of averaged weights. Dots are seeds, and bars means."
 LABELS = VARIANTS | {  # the paper's labels for these need its text
     "reinforce_remove_all_wrong": "Reinforce without all-wrong problems",
     "reinforce_remove_all_correct": "Reinforce without all-correct problems",

@@ -6,11 +6,21 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from benchmarks import ablations_asdiv, all_wrong
-from benchmarks.ablations_asdiv import ACCURACY, CONTRASTS, GREEDY
+from benchmarks import ablations_asdiv
+from benchmarks.ablations_asdiv import (
+    ACCURACY,
+    CONTRASTS,
+    ENTROPY,
+    GREEDY,
+    LAST_WEIGHTS,
+    format_points,
+    last_quarter_means,
+    mean_with_t_interval,
+)
 from minrl import Study, open_study
 from minrl.analysis.claims.decision import ClaimStatus
 from tests.analysis.simulated_sweeps import simulate_built_in_sweep
+from tools.documented.__main__ import ROOT
 
 pytestmark = pytest.mark.long
 
@@ -26,7 +36,7 @@ def plant_effects(accuracies, entropy_factor):
     scores = metrics["key"] == ACCURACY
     means = [accuracies.get(variant, 0.36) for variant in metrics.loc[scores, "variant"]]
     metrics.loc[scores, "value"] = np.random.default_rng(0).normal(means, NOISE)
-    entropies = (metrics["key"] == all_wrong.ENTROPY) & (metrics["variant"] == "raftpp_long")
+    entropies = (metrics["key"] == ENTROPY) & (metrics["variant"] == "raftpp_long")
     metrics.loc[entropies, "value"] *= entropy_factor
     return replace(runs, metrics=metrics)
 
@@ -67,14 +77,14 @@ def test_false_claims_are_contradicted():
     [(2, "Dropping all-wrong groups"), (4, "RAFT++ minus this faster GRPO"), (5, "RAFT++ minus GRPO after 72 steps")],
 )
 def test_differences_are_paired_t_tests(verdicts, metrics, claim, contrast):
-    scores = all_wrong.last_quarter_means(metrics, ACCURACY)
-    _, low, high = all_wrong.mean_with_t_interval(ablations_asdiv.compute_contrast(scores, *CONTRASTS[contrast]))
+    scores = last_quarter_means(metrics, ACCURACY)
+    _, low, high = mean_with_t_interval(ablations_asdiv.compute_contrast(scores, *CONTRASTS[contrast]))
     assert verdicts[claim].findings[0].interval == pytest.approx((low, high))
 
 
 def test_the_late_entropy_of_long_runs_is_that_of_their_own_last_quarter(verdicts, metrics):
-    logarithms = np.log(all_wrong.last_quarter_means(metrics, all_wrong.ENTROPY))
-    _, low, high = all_wrong.mean_with_t_interval(logarithms["raftpp_long"] - logarithms["grpo_long"])
+    logarithms = np.log(last_quarter_means(metrics, ENTROPY))
+    _, low, high = mean_with_t_interval(logarithms["raftpp_long"] - logarithms["grpo_long"])
     assert verdicts[6].findings[0].interval == pytest.approx((low, high))
 
 
@@ -94,11 +104,11 @@ def test_shares_have_fiellers_interval(verdicts, metrics, claim, variant):
     ],
 )
 def test_the_readme_has_the_numbers_of_the_archive(metrics, ablation, contrast):
-    lines = (all_wrong.ROOT / "README.md").read_text().splitlines()
+    lines = (ROOT / "README.md").read_text().splitlines()
     [row] = [line for line in lines if line.startswith(f"| **{ablation}")]
-    scores = [all_wrong.last_quarter_means(metrics, key) for key in (ACCURACY, GREEDY)]
+    scores = [last_quarter_means(metrics, key) for key in (ACCURACY, GREEDY, LAST_WEIGHTS)]
     differences = [ablations_asdiv.compute_contrast(values, *CONTRASTS[contrast]) for values in scores]
-    assert row.endswith("| {} | {} |".format(*map(all_wrong.format_points, differences)))
+    assert row.endswith("| {} | {} | {} |".format(*map(format_points, differences)))
 
 
 def test_an_unfinished_study_has_no_tables(runs, tmp_path):

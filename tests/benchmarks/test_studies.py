@@ -7,25 +7,16 @@ from itertools import product
 import pytest
 from scipy import stats
 
-from benchmarks.bench import MEASURED_DIR
 from minrl import open_study
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
 
 HARD = BUILT_IN_ARCHIVES_DIR / "hard_word_problems.zip"
-NEW_SEEDS = MEASURED_DIR / "hard_word_problems_confirm.zip"
 
 
-@pytest.mark.parametrize(
-    ("sweep", "archive"),
-    [
-        ("hard_word_problems", HARD),
-        ("hard_word_problems", MEASURED_DIR / "hard_word_problems_responses.zip"),
-        ("paper_asdiv", BUILT_IN_ARCHIVES_DIR / "paper_asdiv.zip"),
-    ],
-)
-def test_a_study_has_each_planned_trial_once_on_one_base_model(sweep, archive):
-    spec, [runs] = load_spec(find_sweep_file(sweep)), read_archive(archive)
+@pytest.mark.parametrize("sweep", ["hard_word_problems", "paper_asdiv"])
+def test_a_study_has_each_planned_trial_once_on_one_base_model(sweep):
+    spec, [runs] = load_spec(find_sweep_file(sweep)), read_archive(BUILT_IN_ARCHIVES_DIR / f"{sweep}.zip")
     table = runs.runs
     assert sorted(zip(table["variant"], table["seed"], strict=True)) == sorted(product(spec.variants, spec.seeds))
     assert set(table["state"]) == {"done"}
@@ -41,19 +32,16 @@ def test_the_study_of_all_ablations_has_each_planned_trial_once_and_one_base_mod
     assert table["code_hash"].nunique() == 1
 
 
-def test_the_confirmation_has_its_planned_seeds_on_the_same_base_model():
-    first, new = (read_archive(archive)[0].runs for archive in (HARD, NEW_SEEDS))
-    planned = product(["reinforce", "reinforce_remove_all_wrong"], range(16, 24))
-    assert sorted(zip(new["variant"], new["seed"], strict=True)) == sorted(planned)
-    assert set(new["state"]) == {"done"}
-    assert set(new["model.base_weights"]) == set(first["model.base_weights"])
-
-
-@pytest.mark.parametrize("archive", [HARD, NEW_SEEDS])
-def test_the_effect_of_removing_all_wrong_groups_is_a_plain_paired_t_test(archive):
-    study = open_study(archive)
+def test_the_effect_of_removing_all_wrong_groups_is_a_plain_paired_t_test():
+    study = open_study(HARD)
     logged = study.metrics[study.metrics["key"] == "averaged/all/average_at_8"]
     accuracy = logged.pivot(index="seed", columns="variant", values="value")
     expected = stats.ttest_rel(accuracy["reinforce_remove_all_wrong"], accuracy["reinforce"])
     found = study.compare("reinforce_remove_all_wrong", "reinforce")
     assert (found.low, found.high) == pytest.approx(tuple(expected.confidence_interval()))
+
+
+def test_only_a_comparison_at_steps_has_a_remark_on_unequal_steps():
+    study = open_study("ablations_asdiv.zip")
+    assert "numbers of steps" in " ".join(study.compare("grpo_long", "grpo").notes)
+    assert "numbers of steps" not in " ".join(study.compare("grpo_long", "grpo", budget="generated_tokens").notes)

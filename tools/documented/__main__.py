@@ -21,7 +21,7 @@ from itertools import dropwhile, takewhile
 from pathlib import Path
 
 import minrl
-from benchmarks import ablations_asdiv, paper_asdiv
+from benchmarks import ablations_asdiv
 from tools.documented import (
     algorithms,
     commands,
@@ -32,7 +32,6 @@ from tools.documented import (
     paper,
     ported_settings,
     prices,
-    real_model,
     sessions,
     settings,
     sweep_files,
@@ -43,21 +42,13 @@ DOCS = ROOT / "docs"
 REFERENCES: dict[str, Callable[[], str]] = {
     "algorithms": algorithms.format_reference,
     "commands": commands.format_reference,
-    "cost of all-wrong groups by their share": paper.format_all_wrong_cost_table,
-    "effect of the division by step": paper.format_length_division_table,
     "ASDiv next to the paper": paper.format_asdiv_table,
-    "ASDiv by variant": paper_asdiv.format_variants_table,
-    "ASDiv by decoding": paper_asdiv.format_decoding_table,
     "ablations by variant": lambda: ablations_asdiv.format_variants_table(ablations_asdiv.read_study_metrics()),
     "effects of ablations": lambda: ablations_asdiv.format_contrasts_table(ablations_asdiv.read_study_metrics()),
-    "shares of the gain": lambda: ablations_asdiv.format_shares_table(ablations_asdiv.read_study_metrics()),
-    "gains by operation": lambda: ablations_asdiv.format_operations_table(ablations_asdiv.read_study_metrics()),
-    "the statements of the paper": paper.format_statements_table,
     "endpoints": endpoints.format_reference,
     "datasets of reasoning-gym": environments.format_reference,
     "metrics": metrics.format_reference,
     "model families": model_families.format_reference,
-    "parity with TRL": real_model.format_trl_parity,
     "prices": prices.format_price_table,
     "scales": settings.format_scales_table,
     "settings": settings.format_reference,

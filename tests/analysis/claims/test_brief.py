@@ -14,7 +14,6 @@ import pandas as pd
 import pytest
 
 from minrl.analysis.claims import brief
-from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.publication.verdicts.files import build_claim_tests_frame, verdicts_to_json
 from minrl.core import keys
 from tests.analysis.claims.test_joint_evidence import BETTER, CLOSE, TRAINS, WIDE, judged, study
@@ -92,15 +91,6 @@ def test_new_columns_come_last(planted: Planted) -> None:
     table = build_claim_tests_frame(judged(study(planted, 1.0), (replace(BETTER, of=("absent",)),), (WIDE,)))
     assert [*table.columns[-4:]] == ["stated_difference", "half_width_3", "half_width_5", "half_width_10"]
     assert table["stated_difference"].isna().tolist() == [True, False]
-
-
-def test_claims_files_with_contrasts_and_ratios_load() -> None:
-    files = (Path(__file__).parents[3] / "benchmarks" / "length_bias").glob("*_claims.yaml")
-    assert {each.name: load_claims(each).claims[0].tests[0].of for each in files} == {
-        "toy_claims.yaml": ("keep_per_response", "drop_token_mean"),
-        "smollm2_claims.yaml": ("reinforce", "drop_token_mean"),
-        "remedies_claims.yaml": ("sample_more",),
-    }
 
 
 def test_runs_of_different_training_keep_their_difference_without_a_verdict(planted: Planted) -> None:

@@ -102,7 +102,7 @@ def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
 
 
 def test_runs_of_two_trainers_have_one_difference(minrl: Minrl, tmp_path: Path) -> None:
-    sweeps = ["word_problems.zip", str(Path(__file__).parents[3] / "benchmarks/measured/word_problems_trl.zip")]
+    sweeps = ["word_problems.zip", str(Path(__file__).with_name("word_problems_trl.zip"))]
     study = open_study(sweeps, tmp_path)
     difference = study.compare("grpo", "trl", accept_differences=True)
     finding = study.figure("differences", ["grpo", "trl"], against="trl").layout.meta["finding"]

@@ -73,6 +73,12 @@ def test_on_the_gpu_of_the_scale_a_trial_takes_at_most_70_percent_of_trl() -> No
     assert sum(ours) <= 0.7 * sum(trl)
 
 
+def test_the_page_has_the_present_forecast() -> None:
+    assert format_table("rtx4090-24gb") in PAGE.read_text()
+
+
 @pytest.mark.parametrize("gpu", GPUS)
-def test_the_page_has_the_present_forecast(gpu: str) -> None:
-    assert format_table(gpu) in PAGE.read_text()
+def test_the_page_has_the_present_share_of_trls_hours(gpu: str) -> None:
+    seconds = compare_with_trl(gpu, ())
+    share = sum(seconds["minrl, TRL's algorithm"]) / sum(seconds["TRL's defaults"])
+    assert f"{share:.2f} on `{gpu}`" in PAGE.read_text()
