@@ -25,7 +25,7 @@ SECTIONS = {
     "`level_<difficulty>`, which has `average_at_<k>` only.",
     "final": "Held-out problems after training, with more responses than in `val`: `evaluation.final_k`.",
     "averaged": "The same evaluation of the averaged weights (`evaluation.average_power`), with the same names.",
-    "base_final": "The same evaluation of the base model. Trials share it, and each logs it at its last step.",
+    "base_final": "The same evaluation of the base model, with the same names. Each trial logs it at its last step.",
     "evaluations": "`evaluations/<name>/` comes before the metrics of these three sections in a named evaluation.",
     "batch": "What the step trains on. Metrics of a custom advantage function are here, too.",
     "trained": "Samples that were trained on. Variants select different samples: compare them by `rollout/entropy`.",

@@ -16,15 +16,17 @@ def format_reference() -> str:
         title = {"val": "Held-out evaluation", "final": "Evaluation after training", keys.TIMING: "timing_s"}.get(
             section, section
         )
-        parts.append(f"## {title}\n\n{description}\n\n{format_table(HEAD, _list_metric_rows(section))}")
+        parts.append(f"## {title}\n\n{description}")
+        if rows := _list_metric_rows(section):
+            parts.append(format_table(HEAD, rows))
     return "\n\n".join(parts)
 
 
 def _list_metric_rows(section: str) -> list[tuple[str, ...]]:
     if section == "val":
         return [(f"`val/<set>/{name}`", text) for name, text in keys.HELDOUT.items()]
-    if section in ("final", "base_final"):
-        return [(f"`{section}/<set>/{name}`", text) for name, text in keys.FINAL.items()]
+    if section == "final":
+        return [(f"`final/<set>/{name}`", text) for name, text in keys.FINAL.items()]
     if section == keys.TIMING:
         return [(f"`{keys.timing_key(phase)}`", text) for phase, text in keys.PHASES.items()]
     docstrings = read_attribute_docstrings("minrl/core/keys.py")
