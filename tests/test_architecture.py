@@ -152,20 +152,11 @@ def test_light_modules_import_without_torch_ray_and_mlflow() -> None:
     assert result.returncode == 0, result.stderr
 
 
-# What draws tables and bars, what reads: imported by commands when they run.
-SHOWING = (
-    "minrl.trainer.trial.display.progress",
-    "minrl.trainer.trial.display.tables",
-    "minrl.trainer.evaluation.display",
-    "minrl.cli.responses",
-)
-
-
 @pytest.mark.long
 def test_a_command_line_imports_nothing_heavy_before_its_command_runs() -> None:
     commands = [module for path in sources(*PACKAGES) if "cli" in (module := module_of(path)).split(".")]
     assert len(commands) > 10
-    assert heavy_ones("minrl.analysis", *(name for name in commands if name not in SHOWING)) == {}
+    assert heavy_ones("minrl.analysis", *commands) == {}
 
 
 @pytest.mark.long

@@ -35,6 +35,9 @@ class NoteLogger:
 
         self.add_paragraph(drafts.format_draft_heading(sources))
 
+    def flush(self) -> None:
+        """Reports the lines that were held back. A log holds none back."""
+
     def progress(self) -> AbstractContextManager[ProgressCallback | None]:
         """A context for reading runs, with a function that shows the progress, or None."""
         return nullcontext()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Annotated, Any
 
 import typer
@@ -99,35 +99,10 @@ def submit_command(
     elif runs_dir is None:
         raise ConfigError("--address needs --runs-dir: name a folder that all nodes share, such as /shared/runs")
     else:
-        _submit_to_ray(file, context.args, address, runs_dir, wait is not False, requirements)
+        from minrl.api.remote_control import submit_to_ray
 
-
-def _submit_to_ray(
-    file: str, arguments: list[str], address: str, runs_dir: str, wait: bool, requirements: Path | None
-) -> None:
-    from minrl.core.terminal import open_console
-    from minrl.sweeps.file.spec import find_sweep_file, load_spec
-    from minrl.sweeps.other_trainers.consent import ALLOW_COMMAND, confirm_command
-    from minrl.sweeps.ray_tune.clusters.jobs import connect_to_job_server, stream_job_logs, submit_job
-
-    if not PurePosixPath(runs_dir).is_absolute():
-        raise ConfigError(f"--runs-dir {runs_dir} is a path on the cluster's nodes: write it from /, as /shared/runs")
-    path = find_sweep_file(file)
-    spec = load_spec(path)
-    options = [option for option in arguments if option != "--detach"]  # the cluster would end such a process
-    wait = wait and "--detach" not in arguments
-    if spec.program is not None and not spec.is_built_in and ALLOW_COMMAND not in options:
-        confirm_command(spec)  # here, because the cluster has no terminal
-        options = [*options, ALLOW_COMMAND]
-    console, client = open_console(), connect_to_job_server(address)
-    job = submit_job(client, spec, None if spec.is_built_in else path, runs_dir, options, requirements)
-    console.print(f"{spec.name} runs at {address} as {job}", soft_wrap=True)
-    exit_code = stream_job_logs(client, job, console) if wait else None
-    if exit_code is None:
-        message = f"it continues there: `minrl logs {spec.name} --address {address}` follows it, `minrl stop` ends it"
-        console.print(message, soft_wrap=True)
-    elif exit_code:
-        raise typer.Exit(exit_code)
+        if exit_code := submit_to_ray(file, context.args, address, runs_dir, wait is not False, requirements):
+            raise typer.Exit(exit_code)
 
 
 def logs_command(
@@ -144,25 +119,7 @@ def logs_command(
 
     Each trial also has a log.txt in its folder.
     """
-    from contextlib import suppress
+    from minrl.api.remote_control import print_logs
 
-    from minrl.core.terminal import open_console
-    from minrl.sweeps.progress.logs import follow_logs
-    from minrl.sweeps.running.activity import watch_sweep_activity
-    from minrl.sweeps.storage.shared_folder import open_shared_sweep_folder
-
-    console = open_console()
-    if address is not None and storage is None:
-        from minrl.sweeps.ray_tune.clusters.jobs import connect_to_job_server, get_newest_job, stream_job_logs
-
-        client = connect_to_job_server(address)
-        job = get_newest_job(client, sweep).submission_id
-        if not follow:
-            console.print(client.get_job_logs(job), end="", soft_wrap=True)
-        elif exit_code := stream_job_logs(client, job, console):
-            raise typer.Exit(exit_code)
-        return
-    shared = open_shared_sweep_folder(sweep, runs_dir, storage)
-    with suppress(KeyboardInterrupt):
-        for text in follow_logs(shared, watch_sweep_activity(shared) if follow else lambda: False):
-            console.print(text, end="", soft_wrap=True)
+    if exit_code := print_logs(sweep, follow, runs_dir, address, storage):
+        raise typer.Exit(exit_code)

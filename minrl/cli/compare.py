@@ -5,27 +5,16 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar
+from typing import Annotated, Any, ClassVar
 
 import typer
 
-from minrl.cli.comparisons import (
-    print_all_differences,
-    print_brief,
-    print_pair_details,
-    print_single_change_pairs,
-    write_difference_figure,
-)
 from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import options_to_kwargs, with_option_groups
 from minrl.cli.options import LocationOptions, make_out_option
 from minrl.cli.result_options import AsJson, AtOption, Metric, Png, RunSelectionFlags
 from minrl.cli.sources import LogImportOptions, SourcesArgument, build_runs_request
 from minrl.core.files import parse_user_path
-
-if TYPE_CHECKING:
-    from minrl.api.commands import CompareRequest, TableResult
-    from minrl.extras.gate.result import Gate
 
 
 def _make_file_option(flag: str, help_text: str, metavar: str = "FILE", panel: str | None = None) -> Any:
@@ -155,50 +144,12 @@ def compare_command(
 
     Runs are paired by seed and base model if possible. Several sources are pooled.
     """
-    from minrl.api.commands import CompareRequest, TableResult, run_compare
-    from minrl.extras.gate.result import Gate
+    from minrl.api.commands import CompareRequest
+    from minrl.api.compare_output import print_comparison
 
     runs = build_runs_request("compare", sweeps, location, reading.to_read_options(question.metric))
     request = CompareRequest(runs=runs, **options_to_kwargs(question, selection, output))
     with PrintedNotes(are_held=request.is_brief, to_stderr=request.markdown or request.as_json) as notes:
-        result = run_compare(request, notes)
-        if isinstance(result, Gate):
-            _print_gate(result, request)
-            raise typer.Exit(result.exit_code)
-        if isinstance(result, TableResult):
-            _print_table(result, request, notes)
-        elif isinstance(result, str):
-            typer.echo(result)
-        else:
-            print_single_change_pairs(result, request.markdown, request.metric)
-
-
-def _print_gate(gate: Gate, request: CompareRequest) -> None:
-    from minrl.api.json_files import format_result_json
-
-    if request.as_json:
-        typer.echo(format_result_json(gate), nl=False)
-    else:
-        typer.echo(gate.text(request.details or request.markdown))
-    for path in request.files.values():
-        typer.echo(str(path), err=request.as_json)
-
-
-def _print_table(result: TableResult, request: CompareRequest, notes: PrintedNotes) -> None:
-    from minrl.api.json_files import format_result_json
-
-    table = result.table
-    if request.as_json:
-        typer.echo(format_result_json(table), nl=False)
-    elif request.is_brief:
-        print_brief(table.brief, notes.flush)
-    elif result.figure_folder is not None:
-        print_pair_details(table.comparisons, table.columns, request.markdown)
-    else:
-        print_all_differences(table.comparisons, table.columns, request.markdown, bool(request.metric))
-    if result.figure_folder is not None and not request.as_json:
-        write_difference_figure(table.comparisons, str(table.against), result.figure_folder, request.png)
-    if request.csv is not None:
-        typer.echo(str(request.csv))
-    for path in request.files.values():
-        typer.echo(str(path), err=request.markdown or request.as_json)
+        exit_code = print_comparison(request, notes)
+    if exit_code:
+        raise typer.Exit(exit_code)

@@ -126,9 +126,9 @@ def _check_output_options(show: int, out: Path | None, as_json: bool) -> None:
 
 def _evaluate_and_report(request: EvaluationRequest, show: int, out: Path | None, as_json: bool) -> None:
     from minrl.api.evaluating import evaluate_with_progress
-    from minrl.cli.responses import print_example_responses
     from minrl.core.terminal import open_console
     from minrl.trainer.evaluation.display import list_evaluation_warnings, print_evaluation_tables
+    from minrl.trainer.evaluation.examples import print_example_responses
     from minrl.trainer.evaluation.results import build_evaluation_summary, write_results
 
     console = open_console(stderr=as_json)

@@ -154,7 +154,7 @@ def sweep_command(
     if rehearse:
         raise typer.Exit(0 if run_rehearsal(request).passed else 1)
     if dry_run:
-        from minrl.cli.dry_run import print_sweep_plan
+        from minrl.api.dry_run import print_sweep_plan
 
         print_sweep_plan(request.build_submission(), open_console(), request.machine, details)
         return

@@ -57,8 +57,8 @@ def tune_command(
     A verdict of the tuned sweep holds for the chosen values. To compare methods at
     their best values, write the values under `axes` and run `minrl sweep`.
     """
+    from minrl.api.dry_run import print_sweep_plan
     from minrl.api.sweeping import SweepRequest, build_tuning_submission, run_tuning
-    from minrl.cli.dry_run import print_sweep_plan
     from minrl.core.terminal import open_console
     from minrl.extras.tuning.grid import parse_tuning_values
 

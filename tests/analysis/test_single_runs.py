@@ -16,10 +16,11 @@ from minrl.analysis.figures import draw_all_figures
 from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.measures.headlines import choose_headline_endpoints
 from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.publication.details import print_all_differences, print_pair_details
 from minrl.analysis.publication.tables.final import render_final_scores_markdown
 from minrl.analysis.publication.tables.late import build_late_means_report
 from minrl.analysis.runs import Runs
-from minrl.cli.comparisons import print_all_differences, print_pair_details, write_difference_figure
+from minrl.api.compare_output import write_difference_figure
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents import build_document
 from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot

@@ -75,6 +75,6 @@ def test_checks_and_failed_trials_keep_their_exit_codes(minrl, write_spec, recor
 
 
 def test_a_bug_in_a_display_fails_other_tests(minrl, write_spec, monkeypatch):
-    monkeypatch.setattr("minrl.cli.dry_run.format_state_counts", raise_error)
+    monkeypatch.setattr("minrl.api.dry_run.format_state_counts", raise_error)
     with pytest.raises(ZeroDivisionError):
         minrl("sweep", str(write_spec()), "--dry-run")

@@ -45,7 +45,7 @@ def test_the_files_are_written_despite_a_broken_pipe(minrl, tmp_path, monkeypatc
         raise typer.Exit(1)
 
     write(tmp_path, old=OLD, new=NEW)
-    monkeypatch.setattr("minrl.cli.compare.print_brief", closed)
+    monkeypatch.setattr("minrl.api.compare_output._print_brief", closed)
     assert minrl("compare", "scores.csv", "--table", "table.md").returncode == 1
     assert "new" in Page((tmp_path / "table.md").read_text()).cells
 

@@ -14,7 +14,7 @@ from minrl import open_study
 from minrl.analysis.compare.brief import describe_means
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.runs.source import open_sources
-from minrl.cli.status_tables import print_archive_status, print_sweep_status
+from minrl.api.status import print_archive_status, print_sweep_status
 from minrl.core.files import write_checksummed_json
 from minrl.core.run_score import ACCURACY
 from minrl.dashboards.documents import build_document

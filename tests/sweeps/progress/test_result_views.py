@@ -14,7 +14,7 @@ from minrl import open_study
 from minrl.analysis.compare.best_values import measure_gains
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.runs.source import open_sources
-from minrl.cli.status_tables import print_archive_status, print_sweep_status
+from minrl.api.status import print_archive_status, print_sweep_status
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_checksummed_json

@@ -15,10 +15,10 @@ import pyarrow.parquet as pq
 import pytest
 from rich.console import Console
 
-from minrl.cli.responses import select_example_responses, shorten_and_escape
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
 from minrl.trainer.evaluation.display import build_metric_tables, format_sampling_progress
+from minrl.trainer.evaluation.examples import select_example_responses, shorten_and_escape
 from minrl.trainer.evaluation.metrics import EvaluationMetrics, ResponseLengthStats
 from minrl.trainer.evaluation.run import MetricsBySubset
 from minrl.trainer.evaluation.sampling import SamplingProgress

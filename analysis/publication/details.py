@@ -1,56 +1,64 @@
-"""Prints the tables and sentences of `minrl compare`."""
+"""Prints the tables and sentences of `minrl compare --details`."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from functools import partial
-from pathlib import Path
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
-import typer
-
+from minrl.analysis.compare.ablation import measure_ablation
+from minrl.analysis.compare.advice import format_next_step_lines
+from minrl.analysis.compare.baseline_table import (
+    EndpointColumn,
+    build_difference_tables,
+    compare_with_baseline,
+    describe_hidden_metrics,
+    format_table_legend,
+    list_table_notes,
+)
+from minrl.analysis.compare.brief import describe_answer
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.contrast import (
+    build_changes_table,
+    build_endpoints_table,
+    build_narrow_changes_table,
+    build_settings_table,
+    compare_at_all_endpoints,
+    compare_single_changes,
+    format_contrast_legend,
+    has_standard_endpoints,
+    list_contrast_notes,
+    summarize_contrast,
+)
+from minrl.analysis.compare.dependence import build_axis_value_tables, describe_equal_token_changes
+from minrl.analysis.compare.percentage_points import add_table_unit
+from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
+from minrl.analysis.figures.differences import choose_baseline
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
+from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_primary_endpoints
+from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.publication.tables.benchmarks import (
+    compute_benchmark_differences,
+    compute_benchmark_scores,
+    format_score_table,
+    list_benchmark_run_notes,
+)
+from minrl.analysis.runs import is_imported
+from minrl.analysis.runs.settings import (
+    explain_no_ablation_pair,
+    list_ablation_pairs,
+    list_differing_settings,
+    select_studied_settings,
+)
+from minrl.analysis.runs.untrained import has_untrained
 from minrl.core.escapes import escape_markdown
+from minrl.core.terminal import open_console
 from minrl.core.text_table import TextTable
-
-if TYPE_CHECKING:
-    from minrl.analysis.compare.baseline_table import EndpointColumn
-    from minrl.analysis.compare.brief import Brief
-    from minrl.analysis.compare.comparisons import Comparisons
-    from minrl.analysis.compare.ranking import AdjustedDifference
 
 PIPE_WIDTH = 250  # characters; in files and pipes, each row is one line
 
 
-def print_brief(brief: Brief, print_notes: Callable[[], None]) -> None:
-    """Prints the answer and its table, the notes on how the runs were read, and the next step."""
-    from minrl.core.terminal import open_console
-
-    console = open_console()
-    print_text = partial(console.print, soft_wrap=not console.is_terminal)
-    print_text(brief.answer, style="bold")
-    print_text("\n".join(["", *brief.body]))
-    print_notes()
-    next_step = f"Next: {brief.next_step} " if brief.next_step else ""
-    print_text(f"{next_step}More: --details")
-
-
 def print_single_change_pairs(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None) -> None:
     """Prints the pairs of variants that differ in one part. Without any, prints all differences from the baseline."""
-    from minrl.analysis.compare.baseline_table import compare_with_baseline
-    from minrl.analysis.compare.contrast import (
-        build_changes_table,
-        build_narrow_changes_table,
-        compare_single_changes,
-        format_contrast_legend,
-    )
-    from minrl.analysis.compare.percentage_points import add_table_unit
-    from minrl.analysis.figures.differences import choose_baseline
-    from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_primary_endpoints
-    from minrl.analysis.measures.outcomes import has_single_runs
-    from minrl.analysis.runs import is_imported
-    from minrl.analysis.runs.settings import explain_no_ablation_pair, list_ablation_pairs
-    from minrl.core.terminal import open_console
 
     console = open_console()
     no_pairs_reason = explain_no_ablation_pair(comparisons.runs)
@@ -90,15 +98,6 @@ def print_all_differences(
     comparisons: Comparisons, columns: Sequence[EndpointColumn], markdown: bool, are_named: bool
 ) -> None:
     """Prints every variant minus the baseline, in detail. `are_named` means that the user chose the columns."""
-    from minrl.analysis.compare.baseline_table import (
-        build_difference_tables,
-        format_table_legend,
-        list_table_notes,
-    )
-    from minrl.analysis.compare.brief import describe_answer
-    from minrl.analysis.compare.dependence import describe_equal_token_changes
-    from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
-    from minrl.core.terminal import open_console
 
     differences = [ranked.difference for ranked in columns[0].ranked]
     against = differences[0].against
@@ -146,7 +145,6 @@ def print_all_differences(
 
 
 def _print_ablation(comparisons: Comparisons, main: EndpointColumn, markdown: bool) -> None:
-    from minrl.analysis.compare.ablation import measure_ablation
 
     if ablation := measure_ablation(comparisons, main):
         _print_table(ablation.table, markdown)
@@ -157,14 +155,6 @@ def _print_benchmarks(
     comparisons: Comparisons, against: str, markdown: bool, columns: Sequence[EndpointColumn]
 ) -> None:
     """Prints every variant on every benchmark, with the notes on runs that the table of `columns` lacks."""
-    from minrl.analysis.compare.baseline_table import list_table_notes
-    from minrl.analysis.publication.tables.benchmarks import (
-        compute_benchmark_differences,
-        compute_benchmark_scores,
-        format_score_table,
-        list_benchmark_run_notes,
-    )
-    from minrl.core.terminal import open_console
 
     runs = comparisons.runs
     differences = compute_benchmark_differences(comparisons, against)
@@ -211,8 +201,6 @@ def _split_columns_to_fit(rows: Sequence[Sequence[str]], width: int) -> list[lis
 
 def _build_tables_that_fit(columns: Sequence[EndpointColumn], names: Mapping[str, str], width: int) -> list[TextTable]:
     """Splits the columns into as few tables as possible that each fit in `width` characters."""
-    from minrl.analysis.compare.baseline_table import build_difference_tables
-    from minrl.core.terminal import open_console
 
     wide_console = open_console(width=100 * PIPE_WIDTH)
     for max_columns in range(len(columns), 1, -1):
@@ -222,37 +210,8 @@ def _build_tables_that_fit(columns: Sequence[EndpointColumn], names: Mapping[str
     return build_difference_tables(columns, names, 1)
 
 
-def write_difference_figure(comparisons: Comparisons, against: str, folder: Path, png: bool) -> None:
-    """Writes the figure of two variants, if they have curves to subtract, and prints the path of each file."""
-    from minrl.analysis.figures.differences import difference_skip_reason, draw_difference_curves
-    from minrl.analysis.figures.files import NO_BROWSER_MESSAGE, find_browser, write_drawings
-
-    if difference_skip_reason(comparisons.runs, against) is not None:
-        return
-    drawing = draw_difference_curves(comparisons.runs, comparisons.budget, against, comparisons.unpaired)
-    with_png = png and find_browser() is not None
-    for path in write_drawings([drawing], folder, "", ["png"] if with_png else []):
-        typer.echo(str(path))
-    if png and not with_png:
-        typer.echo(NO_BROWSER_MESSAGE)
-
-
 def print_pair_details(comparisons: Comparisons, columns: Sequence[EndpointColumn], markdown: bool) -> None:
     """Prints how two variants differ in their settings and at each endpoint."""
-    from minrl.analysis.compare.contrast import (
-        build_endpoints_table,
-        build_settings_table,
-        compare_at_all_endpoints,
-        format_contrast_legend,
-        has_standard_endpoints,
-        list_contrast_notes,
-        summarize_contrast,
-    )
-    from minrl.analysis.compare.dependence import describe_equal_token_changes
-    from minrl.analysis.compare.ranking import apply_holm_correction
-    from minrl.analysis.runs.settings import list_differing_settings, select_studied_settings
-    from minrl.analysis.runs.untrained import has_untrained
-    from minrl.core.terminal import open_console
 
     if not has_standard_endpoints(comparisons.runs):
         print_all_differences(comparisons, columns, markdown, False)
@@ -285,15 +244,12 @@ def print_pair_details(comparisons: Comparisons, columns: Sequence[EndpointColum
 
 
 def _print_next_step(comparisons: Comparisons, ranked: Sequence[AdjustedDifference], markdown: bool) -> None:
-    from minrl.analysis.compare.advice import format_next_step_lines
 
     for line in format_next_step_lines(comparisons, ranked):
         _print_lines(line, markdown)
 
 
 def _print_axis_value_tables(comparisons: Comparisons, against: str, endpoint: str, markdown: bool) -> None:
-    from minrl.analysis.compare.dependence import build_axis_value_tables
-    from minrl.core.terminal import open_console
 
     for table in build_axis_value_tables(comparisons, against, endpoint):
         _print_table(table, markdown)
@@ -301,21 +257,18 @@ def _print_axis_value_tables(comparisons: Comparisons, against: str, endpoint: s
 
 
 def _print_omitted_metrics(comparisons: Comparisons, endpoints: Sequence[str], markdown: bool) -> None:
-    from minrl.analysis.compare.baseline_table import describe_hidden_metrics
 
     if (line := describe_hidden_metrics(comparisons, list(map(comparisons.resolve_endpoint, endpoints)))) is not None:
         _print_lines(line, markdown, "dim")
 
 
 def _print_noise_note(comparisons: Comparisons, variants: Sequence[str], against: str) -> None:
-    from minrl.core.terminal import open_console
 
     if (line := comparisons.describe_evaluation_noise(variants, against)) is not None:
         open_console().print(line)
 
 
 def _print_table(table: TextTable, markdown: bool) -> None:
-    from minrl.core.terminal import open_console
 
     console = open_console()
     if markdown:
@@ -326,7 +279,6 @@ def _print_table(table: TextTable, markdown: bool) -> None:
 
 def _print_lines(text: str, markdown: bool, style: str = "") -> None:
     """Prints text, and escapes it for Markdown if needed, because it may contain the user's names."""
-    from minrl.core.terminal import open_console
 
     for line in text.split("\n"):
         open_console().print(escape_markdown(line) if markdown else line, style=style)
