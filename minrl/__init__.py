@@ -27,7 +27,8 @@ if TYPE_CHECKING:
     from minrl.api.preparing import init, prepare_data, rehearse
     from minrl.api.stepping import OpenStep, open_step
     from minrl.api.study import Study
-    from minrl.api.training import Evaluation, Trial, Tuning, evaluate, sweep, train, tune
+    from minrl.api.sweep_calls import Tuning, sweep, tune
+    from minrl.api.training import Evaluation, Trial, evaluate, train
     from minrl.core.errors import ConfigError, MachineError, TrialError
     from minrl.extras.audit.result import Audit
     from minrl.extras.gate.result import Gate
@@ -95,7 +96,8 @@ _MODULES = {
     "api.differences": ("DifferenceTable",),
     "api.claim_tests": ("ClaimResults",),
     "api.json_files": ("save_json",),
-    "api.training": ("sweep", "tune", "train", "evaluate", "Tuning", "Trial", "Evaluation"),
+    "api.sweep_calls": ("sweep", "tune", "Tuning"),
+    "api.training": ("train", "evaluate", "Trial", "Evaluation"),
     "extras.gate.result": ("Gate",),
     "analysis.compare.comparisons": ("PairedDifference",),
     "core.errors": ("ConfigError", "MachineError", "TrialError"),

@@ -200,11 +200,21 @@ def test_scripts_import_public_names_from_the_command(name: str) -> None:
 @pytest.mark.parametrize("command", COMMANDS)
 def test_help_has_no_boxes_and_no_names_of_types(minrl: Minrl, command: str) -> None:
     text = minrl(command, "--help").stdout
+    if "--help-logs" in text:
+        text = minrl(command, "--help-logs").stdout
     assert re.findall(r"<(?:bool|str|int|float|list|path)|\[x[<>]|[│╭]", text) == []
     shown = main._import_command(command)
     assert [
         flag for each in shown.params if not each.hidden for flag in each.opts if "--" in flag and flag not in text
     ] == []
+
+
+@pytest.mark.parametrize("command", ["compare", "figures", "export"])
+def test_options_for_other_logs_are_shown_only_on_request(minrl: Minrl, command: str) -> None:
+    assert "--pattern" not in minrl(command, "--help").stdout
+    requested = minrl(command, "--help-logs")
+    assert (requested.returncode, "--pattern" in requested.stdout) == (0, True)
+    assert "--pattern" in minrl("import", "--help").stdout
 
 
 def test_a_wrong_option_is_reported_like_other_invalid_input(minrl: Minrl) -> None:

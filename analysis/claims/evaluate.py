@@ -92,17 +92,16 @@ def evaluate_claims_with_advice(
     confirm: Collection[int] | None = None,
     unpaired: bool = False,
     is_thorough: bool = False,
+    only: Collection[int] | None = None,
 ) -> list[ClaimVerdict]:
     """Tests the claims, and adds the next step for each undecided one.
 
-    is_thorough: also tests at other budgets and at each value of the axes.
+    is_thorough: also tests at other budgets and at each value of the axes. only: as in `evaluate_claims`.
     """
     sources = drafts.require_no_open_questions(sources, "a verdict")
     sources, catalogue = select_claimed_evaluation(sources, catalogue)
     budgets = COMPARED_BUDGETS if is_thorough else ()
-    verdicts = evaluate_claims(
-        sources, catalogue, accept, about, budgets, is_thorough, confirm=confirm, unpaired=unpaired
-    )
+    verdicts = evaluate_claims(sources, catalogue, accept, about, budgets, is_thorough, only, confirm, unpaired)
     options = "" if catalogue.evaluation is None else f" --evaluation {quote(catalogue.evaluation)}"
     if about:
         options += f" --about {about}"

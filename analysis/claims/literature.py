@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
-from minrl.analysis.claims.advice import CommandAdvisor
-from minrl.analysis.claims.budgets import COMPARED_BUDGETS
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue
 from minrl.analysis.claims.claims_file import CLAIMS_FILE, list_paper_claims_files, load_claims
 from minrl.analysis.claims.decision import ClaimStatus, format_verdict_label
-from minrl.analysis.claims.evaluate import evaluate_claims
+from minrl.analysis.claims.evaluate import evaluate_claims_with_advice
 from minrl.analysis.claims.joint_evidence import describe_partial_support
-from minrl.analysis.claims.outlook import with_outlooks
 from minrl.analysis.claims.sentences import explain_verdict
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.runs import Runs
@@ -22,7 +19,6 @@ from minrl.core.errors import ConfigError
 from minrl.core.values import read_yaml
 
 DISAGREEMENTS_FILE = Path(__file__).with_name("disagreements.yaml")
-LEARNING_RATE_SWEEP = "learning_rate"  # the built-in sweep that trains four methods at several learning rates
 RANKING_SWEEP = "ranking"  # the built-in sweep that has the methods of several papers, so that they are tuned together
 
 
@@ -98,8 +94,7 @@ def evaluate_paper_claims(sources: Sequence[Runs]) -> dict[str, PaperVerdicts]:
     Tuned runs of a claim's variants take precedence: those of its own sweeps, or else those of `RANKING_SWEEP`.
     If no claim names any of `sources`, they are pooled, and every claim whose variants they have is tested on them.
 
-    A verdict also lists the budgets that change it. With the sweep `LEARNING_RATE_SWEEP`, it lists the learning rates
-    at which its claim holds. Raises `ConfigError` if `sources` can test no claim.
+    Each verdict is that of `minrl claims` on these sweeps. Raises `ConfigError` if `sources` can test no claim.
     """
     catalogues = {
         name: load_claims(path) for name, path in {"claims": CLAIMS_FILE, **list_paper_claims_files()}.items()
@@ -120,20 +115,12 @@ def _evaluate_on_named_sweeps(catalogue: ClaimCatalogue, sources: Sequence[Runs]
     by_id = untuned | tuned
     verdicts = [by_id[claim.id] for claim in catalogue.claims if claim.id in by_id]
     replaced = {claim_id: untuned[claim_id].status for claim_id in untuned.keys() & tuned.keys()}
-    return PaperVerdicts(catalogue, _with_learning_rate_verdicts(verdicts, catalogue, sources), replaced)
+    return PaperVerdicts(catalogue, verdicts, replaced)
 
 
 def _evaluate_on_any_sweeps(catalogue: ClaimCatalogue, sources: Sequence[Runs]) -> PaperVerdicts:
-    verdicts = _evaluate_with_outlooks(sources, catalogue)
+    verdicts = evaluate_claims_with_advice(sources, catalogue, is_thorough=True)
     return PaperVerdicts(catalogue, [verdict for verdict in verdicts if verdict.status is not ClaimStatus.not_tested])
-
-
-def _evaluate_with_outlooks(
-    sources: Sequence[Runs], catalogue: ClaimCatalogue, only: Collection[int] | None = None
-) -> list[ClaimVerdict]:
-    return with_outlooks(
-        evaluate_claims(sources, catalogue, budgets=COMPARED_BUDGETS, only=only), CommandAdvisor(sources, catalogue)
-    )
 
 
 def _evaluate_untuned(catalogue: ClaimCatalogue, sources: Sequence[Runs]) -> dict[int, ClaimVerdict]:
@@ -171,25 +158,9 @@ def _evaluate_by_sweep(
     by_id: dict[int, ClaimVerdict] = {}
     for sweeps, ids in tested_on.items():
         if matching := [source for source in sources if source.sweep in sweeps]:
-            by_id |= {verdict.claim.id: verdict for verdict in _evaluate_with_outlooks(matching, catalogue, ids)}
+            verdicts = evaluate_claims_with_advice(matching, catalogue, is_thorough=True, only=ids)
+            by_id |= {verdict.claim.id: verdict for verdict in verdicts}
     return by_id
-
-
-def _with_learning_rate_verdicts(
-    verdicts: Sequence[ClaimVerdict], catalogue: ClaimCatalogue, sources: Sequence[Runs]
-) -> Sequence[ClaimVerdict]:
-    """Adds the verdicts at each learning rate to the claims whose variants the sweep `LEARNING_RATE_SWEEP` has."""
-    sweeps = [source for source in sources if source.sweep == LEARNING_RATE_SWEEP]
-    if not verdicts or not sweeps:
-        return verdicts
-    trained = set(sweeps[0].runs["variant"])
-    ids = [claim.id for claim in catalogue.claims if trained.issuperset(catalogue.roles[role] for role in claim.roles)]
-    by_id = (
-        {verdict.claim.id: verdict.by_value for verdict in evaluate_claims(sweeps, catalogue, by_value=True, only=ids)}
-        if ids
-        else {}
-    )
-    return [replace(verdict, by_value=by_id.get(verdict.claim.id, {})) for verdict in verdicts]
 
 
 def load_disagreements(papers: Mapping[str, PaperVerdicts]) -> dict[str, list[PaperStatement]]:

@@ -12,6 +12,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import default_runs_directory, parse_output_path, parse_runs_dir
 
 PathLike = str | os.PathLike[str]
+Numbers = str | int | Iterable[int]
 
 
 def resolve_runs_dir(path: PathLike | None) -> Path:
@@ -29,11 +30,15 @@ def resolve_tracking_uri(tracking_uri: str | None) -> str | None:
     return uri if file is None or file.is_absolute() else make_sqlite_uri(file.absolute())
 
 
-def format_number_list(numbers: str | int | Iterable[int]) -> str:
+def format_number_list(numbers: Numbers) -> str:
     """Formats seeds or claim ids as a command-line value, such as ``5,7``."""
     if isinstance(numbers, Iterable) and not isinstance(numbers, str):
         return ",".join(map(str, numbers))
     return str(numbers)
+
+
+def optional_number_list(numbers: Numbers | None) -> str | None:
+    return None if numbers is None else format_number_list(numbers)
 
 
 def as_string_list(names: str | Sequence[str]) -> list[str]:
@@ -54,3 +59,13 @@ def check_output_folder(out: Path | None) -> None:
     """Raises `ConfigError` if an output folder is a file."""
     if out is not None and out.exists() and not out.is_dir():
         raise ConfigError(f"{out} is a file: give a folder to write to")
+
+
+def as_path_strings(paths: PathLike | Sequence[PathLike]) -> list[str]:
+    return [os.fspath(path) for path in ([paths] if isinstance(paths, str | os.PathLike) else paths)]
+
+
+def require_at_least(minimum: int, number: int | None, name: str) -> int | None:
+    if number is not None and number < minimum:
+        raise ConfigError(f"{name}={number} must be at least {minimum}")
+    return number

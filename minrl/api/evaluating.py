@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import sys
-from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
-
-from rich.console import Console
 
 from minrl.api.consent import collect_allowed_trial_modules
+from minrl.core.errors import MachineError
 from minrl.core.terminal import open_console
 from minrl.trainer.evaluation.display import (
     describe_evaluation_plan,
@@ -18,71 +17,46 @@ from minrl.trainer.evaluation.display import (
     show_sampling_progress,
 )
 from minrl.trainer.evaluation.evaluated_model import find_owning_trial
-from minrl.trainer.evaluation.results import write_results
+from minrl.trainer.evaluation.examples import print_example_responses
+from minrl.trainer.evaluation.request import EvaluationRequest
+from minrl.trainer.evaluation.results import build_evaluation_summary, write_results
 from minrl.trainer.evaluation.run import (
-    EvaluationPlan,
-    EvaluationRequest,
-    EvaluationResult,
     plan_evaluation,
     run_evaluation,
 )
 from minrl.trainer.trial.gpus import hold_gpus
 
 
-def build_evaluation_request(
-    model: str,
-    overrides: Sequence[str],
-    data: Sequence[str],
-    against: str | None,
-    k: int | None,
-    problems: int | None,
-    seed: int,
-    max_response_length: int | None,
-    runs_dir: Path,
-    allow_code: Sequence[str],
-    temperature: float | None,
-    top_p: float | None,
-    single_turn: bool = False,
-) -> EvaluationRequest:
-    """Builds a request from the options of `minrl evaluate`. Asks for consent to the trials' custom code."""
-    trials = [find_owning_trial(Path(name).expanduser()) for name in (model, against) if name is not None]
-    allowed = collect_allowed_trial_modules(allow_code, filter(None, trials), runs_dir)
-    if k is None:
-        k = 1 if temperature == 0 else 4
-    return EvaluationRequest(
-        model,
-        overrides,
-        data,
-        against,
-        k,
-        problems,
-        seed,
-        max_response_length,
-        runs_dir,
-        allowed,
-        temperature,
-        top_p,
-        single_turn,
-    )
+def evaluate_and_report(
+    request: EvaluationRequest, out: Path | None = None, show: int = 0, as_json: bool = False
+) -> None:
+    """Prints the settings, the progress, the measures and `show` responses, and writes the results to `out`.
 
-
-def evaluate_with_progress(request: EvaluationRequest, console: Console) -> tuple[EvaluationPlan, EvaluationResult]:
-    """Samples and grades the responses, and shows the settings and the progress."""
-    evaluation_plan = plan_evaluation(request)
-    with hold_gpus("evaluate", min(evaluation_plan.config.resources.gpus, 1.0)):  # the description starts CUDA
-        for line in describe_evaluation_plan(evaluation_plan):
-            console.out(line)
-        with show_sampling_progress(console, evaluation_plan) as on_progress:
-            return evaluation_plan, run_evaluation(evaluation_plan, on_progress)
-
-
-def evaluate_into(out: Path, **options: Any) -> None:
-    """Evaluates with the options of `build_evaluation_request`, prints the measures, and writes the results to a
-    new folder.
+    Asks for consent to the trials' custom code. Raises `MachineError` if the results cannot be written.
     """
-    console = open_console()
-    evaluation_plan, result = evaluate_with_progress(build_evaluation_request(**options), console)
-    print_evaluation_tables(console, evaluation_plan, result)
-    for line in list_evaluation_warnings(evaluation_plan, result):
+    console = open_console(stderr=as_json)
+    plan = plan_evaluation(_with_allowed_trial_code(request))
+    with hold_gpus("evaluate", min(plan.config.resources.gpus, 1.0)):  # the description starts CUDA
+        for line in describe_evaluation_plan(plan):
+            console.out(line)
+        with show_sampling_progress(console, plan) as on_progress:
+            result = run_evaluation(plan, on_progress)
+    if as_json:
+        print(json.dumps(build_evaluation_summary(plan, result), indent=1))
+    else:
+        print_evaluation_tables(console, plan, result)
+    if show:
+        print_example_responses(console, plan, result, show)
+    for line in list_evaluation_warnings(plan, result):
         print(f"warning: {line}", file=sys.stderr)
-    write_results(out, evaluation_plan, result)
+    if out is not None:
+        try:
+            write_results(out, plan, result)
+        except OSError as error:  # the disk may be full by now, or gone
+            raise MachineError(f"--out {out} could not be written: {error.strerror or error}") from error
+
+
+def _with_allowed_trial_code(request: EvaluationRequest) -> EvaluationRequest:
+    names = [name for name in (request.model, request.against) if name is not None]
+    trials = filter(None, (find_owning_trial(Path(name).expanduser()) for name in names))
+    return replace(request, allowed_code=collect_allowed_trial_modules(request.allowed_code, trials, request.runs_dir))

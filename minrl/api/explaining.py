@@ -10,10 +10,9 @@ from pathlib import Path
 from typing import Any
 
 from minrl.analysis.runs.explanation import Explanation
-from minrl.api.arguments import PathLike, resolve_runs_dir
+from minrl.api.arguments import PathLike, as_string_list, optional_output_path, resolve_runs_dir
 from minrl.api.child import call_in_child
 from minrl.core.durations import format_duration
-from minrl.core.files import parse_output_path
 from minrl.core.installation import require_full_install
 from minrl.core.terminal import progress_bar
 
@@ -66,8 +65,8 @@ def explain(
         model and os.fspath(model),
         seed,
         responses,
-        None if out is None else parse_output_path(os.fspath(out)),
-        [allow_code] if isinstance(allow_code, str) else list(allow_code),
+        optional_output_path(out),
+        as_string_list(allow_code),
     )
     return explanation
 

@@ -8,16 +8,18 @@ from pathlib import Path
 from typing import Any
 
 from minrl.api.arguments import (
+    Numbers,
     PathLike,
     as_string_list,
-    format_number_list,
+    optional_number_list,
     optional_output_path,
     resolve_runs_dir,
     resolve_tracking_uri,
 )
 from minrl.api.child import call_in_child
+from minrl.api.settings import Settings, as_overrides
 from minrl.api.starter_folders import is_archive_name, write_project_folder, write_starter_folder
-from minrl.api.training import Numbers, Settings, as_overrides, as_sweep_file
+from minrl.api.sweep_dicts import as_sweep_file
 from minrl.core.errors import ConfigError
 from minrl.core.installation import require_full_install
 from minrl.core.nonfatal import protect_output
@@ -70,7 +72,7 @@ def init(
     from minrl.sweeps.file.changes import SweepChanges  # only here, because these take a second
     from minrl.sweeps.planning.init_sweep import init_sweep_file
 
-    chosen_seeds = None if seeds is None else format_number_list(seeds)
+    chosen_seeds = optional_number_list(seeds)
     changes = SweepChanges(scale, chosen_seeds, tuple(as_string_list(variants)), tuple(as_overrides(settings)))
     return init_sweep_file(sweep, changes, optional_output_path(out), open_console(), gpu_hours)
 

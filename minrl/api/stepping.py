@@ -10,7 +10,7 @@ import pandas as pd
 import torch
 
 from minrl.api.arguments import PathLike, resolve_runs_dir
-from minrl.api.training import Settings, as_overrides
+from minrl.api.settings import Settings, as_overrides
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
 from minrl.trainer.algorithm.mini_batches import MiniBatch

@@ -1,6 +1,6 @@
 """`Study`: runs as data frames, with their comparisons, verdicts, figures and files.
 
-Its methods that compare, test claims and draw are the functions of `comparing`, `claim_tests` and `drawing`.
+Its methods that compare, test claims and draw are in `comparing`, `claim_tests`, `drawing` and `figure_sets`.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from minrl.analysis.runs.methods import find_methods
 from minrl.analysis.runs.resolved_sources import ResolvedSources
 from minrl.analysis.runs.samples import read_samples, read_training_groups
 from minrl.analysis.runs.step_tables import StepSelector
-from minrl.api import claim_tests, comparing, drawing
+from minrl.api import claim_tests, comparing, drawing, figure_sets
 from minrl.api.arguments import PathLike, as_string_list, format_number_list, optional_output_path
 from minrl.api.runs_request import filter_runs_by_seeds
 from minrl.api.shown import Html
@@ -65,8 +65,8 @@ class Study(StudyRuns):
 
     curves = drawing.curves
     figure = drawing.figure
-    figures = drawing.figures
-    save_figures = drawing.save_figures
+    figures = figure_sets.figures
+    save_figures = figure_sets.save_figures
 
     def __repr__(self) -> str:
         runs = self._pooled.runs

@@ -1,9 +1,9 @@
-"""Runs a sweep or a tuning in this process, for commands and for the process that `minrl.sweep` starts."""
+"""Runs a sweep in this process, for commands and for the process that `minrl.sweep` starts."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -32,7 +32,6 @@ from minrl.sweeps.file.changes import (
 )
 from minrl.sweeps.file.spec import (
     LABEL_PATTERN,
-    Scalar,
     SweepSpec,
     find_sweep_file,
     list_built_in_modules,
@@ -334,7 +333,7 @@ def _run_submission(request: SweepRequest, submission: Submission) -> tuple[str,
         from minrl.extras.claims.deciding import submit_until_decided  # only here, because it needs pandas
 
         claim_ids = parse_seeds(request.until_decided)
-        with _ignore_later_edits(submission):
+        with ignore_later_edits(submission):
             exit_code = submit_until_decided(submission, claim_ids, request.max_seeds, request.claims, open_console())
         return submission.spec.name, exit_code
     if request.max_seeds is not None or (request.claims is not None and request.confirm is None):
@@ -343,7 +342,7 @@ def _run_submission(request: SweepRequest, submission: Submission) -> tuple[str,
     return submission.spec.name, submit_sweep(submission, open_console())
 
 
-def _ignore_later_edits(submission: Submission) -> AbstractContextManager[None]:
+def ignore_later_edits(submission: Submission) -> AbstractContextManager[None]:
     """Gives all submissions of one command the same code, so that an edit does not start its study again."""
     trials = [trial for trial in plan_sweep(submission, missing=[]).trials if trial.kept_from is None]
     return hash_from_copy({file: content for trial in trials for file, content in trial.code.items()})
@@ -399,40 +398,10 @@ def run_rehearsal(request: SweepRequest) -> Rehearsal:
     for option in ("machine", "address"):
         if getattr(request, option) is not None:
             raise ConfigError(f"--rehearse runs on this machine: leave out --{option}")
-    _reject_sweep_name(request, "--rehearse")
+    reject_sweep_name(request, "--rehearse")
     return rehearse_sweep(request.build_submission(), open_console())
 
 
-def _reject_sweep_name(request: SweepRequest, command: str) -> None:
+def reject_sweep_name(request: SweepRequest, command: str) -> None:
     if request.names_existing_sweep():
         raise ConfigError(f"{command} needs a sweep file, and {request.file} is the name of a sweep: give its file")
-
-
-def build_tuning_submission(
-    request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | None, seeds: str
-) -> Submission:
-    """The sweep with which a tuning starts or resumes. over: by default three learning rates."""
-    from minrl.extras.tuning.search import DEFAULT_LR_GRID, build_initial_grid, build_tuning_sweep  # as above
-
-    _reject_sweep_name(request, "minrl tune")
-    submission = request.build_submission()
-    grid = build_initial_grid(submission, over or DEFAULT_LR_GRID)
-    return replace(submission, spec=build_tuning_sweep(submission.spec, grid, parse_seeds(seeds)))
-
-
-def run_tuning(
-    request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | None, seeds: str, metric: str | None = None
-) -> tuple[str, Path, int]:
-    """Searches the best settings. Returns the name of the search's sweep, the tuned sweep file, and the exit code."""
-    from minrl.extras.tuning.file import choose_tuned_file_path  # as above
-    from minrl.extras.tuning.search import DEFAULT_LR_GRID, build_initial_grid, build_tuning_sweep, tune_sweep
-
-    _reject_sweep_name(request, "minrl tune")
-    submission, tuning_seeds = request.build_submission(), parse_seeds(seeds)
-    grid = build_initial_grid(submission, over or DEFAULT_LR_GRID)
-    search = build_tuning_sweep(submission.spec, grid, tuning_seeds)
-    file = choose_tuned_file_path(submission.spec)
-    request.confirm_training_again(replace(submission, spec=search))
-    request.check_consent(replace(submission, spec=search))
-    with _ignore_later_edits(replace(submission, spec=search)):
-        return search.name, file, tune_sweep(submission, grid, tuning_seeds, file, open_console(), metric)

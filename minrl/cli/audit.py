@@ -3,23 +3,20 @@
 from __future__ import annotations
 
 import shlex
-import sys
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from minrl.cli.interrupts import exit_on_interrupt
+
 
 def audit_command(
-    command: Annotated[
-        list[str] | None, typer.Argument(help="Your training command, after --.", show_default=False)
-    ] = None,
-    expect: Annotated[
-        str | None, typer.Option(help="A preset such as grpo, or the JSON of an earlier audit.", show_default=False)
-    ] = None,
+    command: Annotated[list[str] | None, typer.Argument(help="Your training command, after --.")] = None,
+    expect: Annotated[str | None, typer.Option(help="A preset such as grpo, or the JSON of an earlier audit.")] = None,
     sweep: Annotated[
         Path | None,
-        typer.Option(metavar="FILE", help="Write a sweep file that tests the differences.", show_default=False),
+        typer.Option(metavar="FILE", help="Write a sweep file that tests the differences."),
     ] = None,
     timeout: Annotated[float, typer.Option(help="Seconds after which the command is stopped.")] = 300.0,
     as_json: Annotated[bool, typer.Option("--json", help="Print the result as JSON.")] = False,
@@ -42,11 +39,8 @@ def audit_command(
     from minrl.api.auditing import audit
     from minrl.core.installation import minrl_executable
 
-    try:
+    with exit_on_interrupt():
         result = audit(command or [], expect, sweep=sweep, timeout=timeout)
-    except KeyboardInterrupt:
-        print("stopped: nothing was written", file=sys.stderr)
-        raise typer.Exit(130) from None
     print(result.to_json() if as_json else result)
     if sweep is not None and sweep.is_file() and not as_json:
         print(f"\nTo test whether the differences matter: {minrl_executable()} sweep {shlex.quote(str(sweep))}")

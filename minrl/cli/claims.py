@@ -25,9 +25,7 @@ if TYPE_CHECKING:
 Out = Annotated[Path | None, make_out_option("Output folder; default: in claims/ of the runs folder.")]
 Check = Annotated[
     str | None,
-    typer.Option(
-        metavar="FILE", help="Check this claims file before training: which trials does it need?", show_default=False
-    ),
+    typer.Option(metavar="FILE", help="Check this claims file before training: which trials does it need?"),
 ]
 Details = Annotated[
     bool, typer.Option("--details", help="Print every test of each claim, with its notes, and the files.")
@@ -42,22 +40,18 @@ class ClaimOptions:
         str | None,
         typer.Option(
             help="Claims file, or name of a built-in one; default: the one with the sweep's name, or the 17 claims of "
-            "arXiv 2504.11343.",
-            show_default=False,
+            "arXiv 2504.11343."
         ),
     ] = None
     evaluation: Annotated[
         str | None,
-        typer.Option(
-            metavar="NAME", help="Test in this named evaluation; default: the planned one.", show_default=False
-        ),
+        typer.Option(metavar="NAME", help="Test in this named evaluation; default: the planned one."),
     ] = None
     about: Annotated[
         str | None,
         typer.Option(
             help="Scope of verdicts: [bold]bases[/] (these base models) or [bold]recipe[/] (any base model trained "
-            "the same way). Default: recipe if there are enough base models.",
-            show_default=False,
+            "the same way). Default: recipe if there are enough base models."
         ),
     ] = None
     confirm: Annotated[
@@ -66,7 +60,6 @@ class ClaimOptions:
             metavar="CLAIMS",
             help="Test only these claims, e.g. 3,6, without correction for the others. Valid only if you chose them "
             "before you trained these runs.",
-            show_default=False,
         ),
     ] = None
 

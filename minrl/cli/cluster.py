@@ -53,7 +53,6 @@ def submit_command(
         typer.Option(
             "--wait/--no-wait",
             help="Show the output until the sweep ends; default: only on Ray. Ctrl-C does not stop the sweep.",
-            show_default=False,
         ),
     ] = None,
     requirements: Annotated[

@@ -21,7 +21,7 @@ def _make_file_option(flag: str, help_text: str, metavar: str = "FILE", panel: s
     def parser(path: str) -> Path:
         return parse_user_path(path, name=flag)
 
-    return typer.Option(flag, parser=parser, metavar=metavar, help=help_text, show_default=False, rich_help_panel=panel)
+    return typer.Option(flag, parser=parser, metavar=metavar, help=help_text, rich_help_panel=panel)
 
 
 OfOption = Annotated[
@@ -29,7 +29,6 @@ OfOption = Annotated[
     typer.Option(
         metavar="VARIANT",
         help="Variant to compare with --against; default: all. [bold]a,b[/] is the mean of two (a contrast).",
-        show_default=False,
     ),
 ]
 AgainstOption = Annotated[
@@ -38,7 +37,6 @@ AgainstOption = Annotated[
         metavar="VARIANT",
         help="Baseline variant, several for their mean, a file from --save-baseline, or [bold]base[/] for the model "
         "before training.",
-        show_default=False,
     ),
 ]
 Details = Annotated[bool, typer.Option("--details", help="Print all metrics, the methods and the conditions.")]
@@ -48,7 +46,6 @@ ViewOption = Annotated[
         "--view",
         metavar="gain|conditions|best",
         help="Print another table: the gain from step 0, variants by conditions, or the best checkpoints.",
-        show_default=False,
     ),
 ]
 Require = Annotated[
@@ -58,7 +55,6 @@ Require = Annotated[
         help="Test a requirement on --of minus --against, e.g. 'accuracy >= -0.02'. Exit code 0: shown; "
         "3: the opposite is shown, the runs are not comparable, or one of --of has failed, collapsed or is missing; "
         "4: undecided. One or two runs can give 3, but never 0.",
-        show_default=False,
     ),
 ]
 ExpectRuns = Annotated[
@@ -67,7 +63,6 @@ ExpectRuns = Annotated[
         metavar="N",
         min=1,
         help="How many runs --of must have for --require. A run that crashed without a log leaves no other trace.",
-        show_default=False,
     ),
 ]
 Out = Annotated[Path | None, make_out_option("Folder for the figure; default: in compare/ of the runs folder.")]

@@ -29,70 +29,53 @@ def prepare_command(
         typer.Argument(
             help="A sweep file, for all of its sets. Or one set: gsm8k, svamp, mawps, asdiv, aime24, amc23, "
             "college_math, numina_math, numina_authors, math, math500, minerva_math, olympiad_bench, or own for any "
-            "other.",
-            show_default=False,
+            "other."
         ),
     ],
     source: Annotated[
         list[str] | None,
         typer.Option(
             help="A table (CSV, Excel, JSON, Parquet, ...), a folder of them, or a name on the Hugging Face Hub. "
-            "For a sweep file: a folder with local copies, or SET=PATH; repeatable.",
-            show_default=False,
+            "For a sweep file: a folder with local copies, or SET=PATH; repeatable."
         ),
     ] = None,
-    out: Annotated[Path | None, typer.Option(help="Folder to write, for one set.", show_default=False)] = None,
-    split: Annotated[
-        str | None, typer.Option(help="train, test, ...; default: the usual one of the set.", show_default=False)
-    ] = None,
+    out: Annotated[Path | None, typer.Option(help="Folder to write, for one set.")] = None,
+    split: Annotated[str | None, typer.Option(help="train, test, ...; default: the usual one of the set.")] = None,
     exclude: Annotated[
         list[Path] | None,
-        typer.Option(help="Leave out the questions of this prepared set; repeatable.", show_default=False),
+        typer.Option(help="Leave out the questions of this prepared set; repeatable."),
     ] = None,
-    tokenizer: Annotated[
-        str | None, typer.Option(help="Model whose tokenizer counts the tokens of prompts.", show_default=False)
-    ] = None,
+    tokenizer: Annotated[str | None, typer.Option(help="Model whose tokenizer counts the tokens of prompts.")] = None,
     max_prompt_tokens: Annotated[
         int | None,
-        typer.Option(min=1, help="Leave out longer prompts, counted with the chat template.", show_default=False),
+        typer.Option(min=1, help="Leave out longer prompts, counted with the chat template."),
     ] = None,
     allow_loss: Annotated[
         float | None,
         typer.Option(min=0, max=1, help="Largest share of rows without a usable answer; default: 0.1, or the task's."),
     ] = None,
-    question: Annotated[
-        str | None, typer.Option(help="own: column of the question, or a Jinja template.", show_default=False)
-    ] = None,
-    question_file: Annotated[
-        Path | None, typer.Option(help="own: file with the template of the question.", show_default=False)
-    ] = None,
-    answer: Annotated[
-        str | None, typer.Option(help="own: column of the reference answer, or a template.", show_default=False)
-    ] = None,
+    question: Annotated[str | None, typer.Option(help="own: column of the question, or a Jinja template.")] = None,
+    question_file: Annotated[Path | None, typer.Option(help="own: file with the template of the question.")] = None,
+    answer: Annotated[str | None, typer.Option(help="own: column of the reference answer, or a template.")] = None,
     choices: Annotated[
         str | None,
-        typer.Option(help="own: column of the choices, a list of columns, or a template.", show_default=False),
+        typer.Option(help="own: column of the choices, a list of columns, or a template."),
     ] = None,
     answer_format: Annotated[
-        str | None, typer.Option(help="own, with --choices: letter, text, index0 or index1.", show_default=False)
+        str | None, typer.Option(help="own, with --choices: letter, text, index0 or index1.")
     ] = None,
     question_column: Annotated[
         list[str] | None,
-        typer.Option(help="own: column of the question; repeat it to join several.", show_default=False),
+        typer.Option(help="own: column of the question; repeat it to join several."),
     ] = None,
-    answer_column: Annotated[
-        str | None, typer.Option(help="own: column of the reference answer.", show_default=False)
-    ] = None,
+    answer_column: Annotated[str | None, typer.Option(help="own: column of the reference answer.")] = None,
     answer_pattern: Annotated[
         str | None,
-        typer.Option(
-            help="own: regular expression that finds the answer in its column; the last match counts.",
-            show_default=False,
-        ),
+        typer.Option(help="own: regular expression that finds the answer in its column; the last match counts."),
     ] = None,
     expects: Annotated[
         str | None,
-        typer.Option(help="own: number or expression; default: expression.", show_default=False),
+        typer.Option(help="own: number or expression; default: expression."),
     ] = None,
     processes: Annotated[int, typer.Option(min=1, help="Processes that check reference answers.")] = 2,
     test_all: Annotated[bool, typer.Option("--test-all", help="Test every reference answer, however slow.")] = False,

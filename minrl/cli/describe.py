@@ -24,14 +24,12 @@ class SchemaKind(StrEnum):
 
 @with_option_groups
 def describe_command(
-    sources: Annotated[
-        list[str], typer.Argument(metavar="SOURCE...", help="Files or folders of logged runs.", show_default=False)
-    ] = (),  # type: ignore[assignment]  # typer passes a list; a schema needs no sources
+    sources: Annotated[list[str], typer.Argument(metavar="SOURCE...", help="Files or folders of logged runs.")] = (),  # type: ignore[assignment]  # typer passes a list; a schema needs no sources
     out: Annotated[Path | None, make_out_option("Default: study.yaml next to the files.")] = None,
     force: Annotated[bool, typer.Option("--force", help="Replace the study file.")] = False,
     schema: Annotated[
         SchemaKind | None,
-        typer.Option(help="Print a JSON schema for editors: study or sweep.", show_default=False),
+        typer.Option(help="Print a JSON schema for editors: study or sweep."),
     ] = None,
     *,
     reading: LogImportOptions,

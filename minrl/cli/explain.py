@@ -2,37 +2,28 @@
 
 from __future__ import annotations
 
-import sys
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from minrl.cli.interrupts import exit_on_interrupt
 from minrl.cli.options import AllowCode, RunsDir
 from minrl.core.files import parse_output_path
 
 
 def explain_command(
     sweep: Annotated[str, typer.Argument(help="Sweep file, or the name of a sweep.")],
-    against: Annotated[
-        str | None, typer.Option(help="The baseline; default: grpo, or the first variant.", show_default=False)
-    ] = None,
+    against: Annotated[str | None, typer.Option(help="The baseline; default: grpo, or the first variant.")] = None,
     model: Annotated[
         str | None,
-        typer.Option(help="Folder of any trial or model, or a name on the Hugging Face Hub.", show_default=False),
+        typer.Option(help="Folder of any trial or model, or a name on the Hugging Face Hub."),
     ] = None,
-    seed: Annotated[int | None, typer.Option(help="Use the baseline's trial of this seed.", show_default=False)] = None,
-    responses: Annotated[
-        int | None, typer.Option(help="Responses to sample; default: those of 8 to 16 steps.", show_default=False)
-    ] = None,
+    seed: Annotated[int | None, typer.Option(help="Use the baseline's trial of this seed.")] = None,
+    responses: Annotated[int | None, typer.Option(help="Responses to sample; default: those of 8 to 16 steps.")] = None,
     out: Annotated[
         Path | None,
-        typer.Option(
-            parser=parse_output_path,
-            metavar="PATH",
-            help="Folder for the files; default: in the sweep's.",
-            show_default=False,
-        ),
+        typer.Option(parser=parse_output_path, metavar="PATH", help="Folder for the files; default: in the sweep's."),
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print all results as JSON.")] = False,
     allow_code: AllowCode = None,
@@ -48,10 +39,7 @@ def explain_command(
     """
     from minrl.api.explaining import explain_with_progress
 
-    try:
+    with exit_on_interrupt():
         explanation = explain_with_progress(sweep, runs_dir, against, model, seed, responses, out, allow_code or [])
-    except KeyboardInterrupt:
-        print("stopped: nothing was written", file=sys.stderr)
-        raise typer.Exit(130) from None
     figure = max((file for file in explanation.files if file.suffix in (".html", ".png")), key=lambda file: file.suffix)
     print(explanation.to_json() if as_json else f"{explanation}\nFigure: {figure}")

@@ -22,14 +22,12 @@ def export_command(
         typer.Argument(
             metavar="SOURCE... FILE",
             help="Sources as in `minrl compare`, then the archive to write, [bold]<name>.zip[/].",
-            show_default=False,
         ),
     ],
     keys: Annotated[
         str | None,
         typer.Option(
-            help="Metrics to include, as patterns: [bold]'rollout/*,reward/*'[/]; default: all but timing_s/*.",
-            show_default=False,
+            help="Metrics to include, as patterns: [bold]'rollout/*,reward/*'[/]; default: all but timing_s/*."
         ),
     ] = None,
     samples: Annotated[

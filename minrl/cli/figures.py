@@ -32,22 +32,16 @@ class FigureOptions:
     out: Annotated[Path | None, make_out_option("Output folder; default: figures/ in the sweep's folder.")] = None
     figure: Annotated[
         list[str] | None,
-        typer.Option(metavar="NAME", help="Draw this figure, or [bold]all[/]; repeatable.", show_default=False),
+        typer.Option(metavar="NAME", help="Draw this figure, or [bold]all[/]; repeatable."),
     ] = None
     x: Annotated[XAxis, typer.Option("--x", metavar="AXIS", help=f"Horizontal axis: {', '.join(XAxis)}.")] = XAxis.step
-    variants: Annotated[
-        str | None, typer.Option(help="Draw only these variants, e.g. [bold]raftpp,grpo[/].", show_default=False)
-    ] = None
+    variants: Annotated[str | None, typer.Option(help="Draw only these variants, e.g. [bold]raftpp,grpo[/].")] = None
     at: AtOption = None
     pool: Annotated[bool, typer.Option("--pool", help="Draw several sweeps as one.")] = False
     png: Png = True
     formats: Annotated[
         list[VectorFormat] | None,
-        typer.Option(
-            "--format",
-            help="Also write this format, for a paper: pdf or svg; repeatable.",
-            show_default=False,
-        ),
+        typer.Option("--format", help="Also write this format, for a paper: pdf or svg; repeatable."),
     ] = None
     width: Annotated[
         str | None,
@@ -55,7 +49,6 @@ class FigureOptions:
             metavar="column|page|PIXELS",
             help="Write PDFs for a paper's column (3.25 in) or page (6.75 in). Or the width of pictures in pixels; "
             "default: 2160.",
-            show_default=False,
         ),
     ] = None
 

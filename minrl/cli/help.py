@@ -8,12 +8,14 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 import typer
-from typer.core import TyperArgument, TyperCommand, TyperGroup
+from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
 
 if TYPE_CHECKING:
     from rich.console import Console
 
 HELP_FLAGS = ["-h", "--help"]
+LOGS_HEADING = "Reading runs of other tools"
+LOGS_HELP_FLAG = "--help-logs"
 _MAX_LINE_WIDTH = 100  # characters of a line
 _MAX_NAME_LENGTH = 28  # a longer one gets its own line
 
@@ -23,6 +25,32 @@ class PlainHelpCommand(TyperCommand):
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         print_help(self, ctx)
+
+
+class ResultsHelpCommand(PlainHelpCommand):
+    """A command on results. Its help lists the options for other tools' logs only on request."""
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self.params.append(
+            TyperOption(
+                param_decls=[LOGS_HELP_FLAG],
+                is_flag=True,
+                is_eager=True,
+                expose_value=False,
+                callback=_print_full_help,
+                help="Also show the options for reading the logs of other tools.",
+            )
+        )
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        print_help(self, ctx, without=LOGS_HEADING)
+
+
+def _print_full_help(context: Any, _option: Any, is_requested: bool) -> None:
+    if is_requested:
+        print_help(context.command, context)
+        raise typer.Exit
 
 
 class PlainHelpGroup(TyperGroup):
@@ -46,8 +74,11 @@ def make_typer_app(group: type[PlainHelpGroup] = PlainHelpGroup, **options: Any)
     )
 
 
-def print_help(command: Any, context: Any) -> None:
-    """Prints the summary, usage and examples, then the commands, arguments and options under their headings."""
+def print_help(command: Any, context: Any, without: str | None = None) -> None:
+    """Prints the summary, usage and examples, then the commands, arguments and options under their headings.
+
+    without: a heading to leave out.
+    """
     from minrl.core.terminal import open_console  # here, as packages are imported when a command runs
 
     console = open_console(markup=True)
@@ -61,7 +92,8 @@ def print_help(command: Any, context: Any) -> None:
         console.print(f"\n{paragraph}", soft_wrap=True)
     sections: dict[str, list[tuple[str, str]]] = {}
     for heading, name, text in _list_help_entries(command, context):
-        sections.setdefault(heading, []).append((name, text))
+        if heading != without:
+            sections.setdefault(heading, []).append((name, text))
     for heading, rows in sections.items():
         console.print(f"\n[bold]{heading}:[/]")
         _print_rows(console, rows)
@@ -121,7 +153,7 @@ def _format_option_help(option: Any) -> str:
     parts = [option.help or ""]
     if option.required:
         parts.append(r"\[required]")
-    elif option.show_default and not option.is_flag and option.default not in (None, (), [], ""):
+    elif not option.is_flag and option.default not in (None, (), [], ""):
         parts.append(rf"\[default: {option.default}]")
     if option.envvar:
         parts.append(rf"\[env: {option.envvar}]")

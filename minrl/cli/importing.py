@@ -20,14 +20,10 @@ def import_command(
     sources: Annotated[
         list[str],
         typer.Argument(
-            metavar="SOURCE...",
-            help="Files or folders of logged runs, an MLflow server, or a project of W&B.",
-            show_default=False,
+            metavar="SOURCE...", help="Files or folders of logged runs, an MLflow server, or a project of W&B."
         ),
     ],
-    name: Annotated[
-        str | None, typer.Option(help="Name of the study; default: the source's.", show_default=False)
-    ] = None,
+    name: Annotated[str | None, typer.Option(help="Name of the study; default: the source's.")] = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Show what was found, and write nothing.")] = False,
     force: Annotated[bool, typer.Option("--force", help="Replace a study of this name.")] = False,
     runs_dir: RunsDir = Path("runs"),

@@ -24,7 +24,7 @@ def model() -> None:
 
 @model_app.command("fetch", cls=PlainHelpCommand)
 def fetch_command(
-    name: Annotated[str, typer.Argument(help="Name of the model: smollm2_135m.", show_default=False)],
+    name: Annotated[str, typer.Argument(help="Name of the model: smollm2_135m.")],
     runs_dir: RunsDir = Path("runs"),
 ) -> None:
     """Download a small model from the Hugging Face Hub.
@@ -42,7 +42,7 @@ def fetch_command(
 
 @model_app.command("merge", cls=PlainHelpCommand)
 def merge_command(
-    folder: Annotated[Path, typer.Argument(help="A LoRA trial, or its policy/.", show_default=False)],
+    folder: Annotated[Path, typer.Argument(help="A LoRA trial, or its policy/.")],
     base: Annotated[str | None, typer.Option(help="Folder or name of the base model, if it has moved.")] = None,
 ) -> None:
     """Merge the adapter of a LoRA trial into its base model.

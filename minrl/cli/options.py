@@ -16,12 +16,12 @@ from minrl.core.gitignore import ignore_in_git
 
 def make_out_option(text: str) -> Any:
     """The option --out, with this help."""
-    return typer.Option(parser=parse_output_path, metavar="PATH", help=text, show_default=False)
+    return typer.Option(parser=parse_output_path, metavar="PATH", help=text)
 
 
 Overrides = Annotated[
     list[str] | None,
-    typer.Argument(help="Settings as key=value, e.g. algorithm=grpo seed=1 trainer.steps=20.", show_default=False),
+    typer.Argument(help="Settings as key=value, e.g. algorithm=grpo seed=1 trainer.steps=20."),
 ]
 
 
@@ -56,10 +56,7 @@ def parse_module_name(text: str) -> str:
 AllowCode = Annotated[
     list[str] | None,
     typer.Option(
-        parser=parse_module_name,
-        metavar="MODULE",
-        help="Allow the file to run this Python module or file; repeatable.",
-        show_default=False,
+        parser=parse_module_name, metavar="MODULE", help="Allow the file to run this Python module or file; repeatable."
     ),
 ]
 TrackingUri = Annotated[
@@ -75,7 +72,6 @@ StorageUri = Annotated[
         envvar="MINRL_STORAGE",
         metavar="URI",
         help="Object storage instead of a shared runs folder, e.g. [bold]s3://bucket/runs[/].",
-        show_default=False,
     ),
 ]
 SubmittedAt = Annotated[
@@ -83,7 +79,7 @@ SubmittedAt = Annotated[
 ]
 StoredSweep = Annotated[
     str | None,
-    typer.Option("--storage", metavar="URI", help="Object storage that contains the sweep.", show_default=False),
+    typer.Option("--storage", metavar="URI", help="Object storage that contains the sweep."),
 ]
 AllowCommand = Annotated[
     bool, typer.Option("--allow-command", help="Run the command that the sweep file names without asking.")
@@ -93,16 +89,12 @@ Reuse = Annotated[
     typer.Option(
         metavar="ARCHIVE",
         help="Take finished trials from this archive of `minrl export` instead of training them; repeatable.",
-        show_default=False,
     ),
 ]
 Notify = Annotated[
     str | None,
     typer.Option(
-        envvar="MINRL_NOTIFY",
-        metavar="URL|COMMAND",
-        help="Webhook or shell command for the first failure and the end.",
-        show_default=False,
+        envvar="MINRL_NOTIFY", metavar="URL|COMMAND", help="Webhook or shell command for the first failure and the end."
     ),
 ]
 Retrain = Annotated[
@@ -117,16 +109,11 @@ AcceptEdit = Annotated[
         "--accept-edit",
         metavar="FILE",
         help="Keep the trials, because the edit of this file or folder changes no result; repeatable.",
-        show_default=False,
     ),
 ]
 Follow = Annotated[
     str | None,
-    typer.Option(
-        metavar="SWEEP",
-        help="For job scripts: run the newest submission of this sweep, and submit nothing.",
-        show_default=False,
-    ),
+    typer.Option(metavar="SWEEP", help="For job scripts: run the newest submission of this sweep, and submit nothing."),
 ]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="List the trials, their time, and what does not fit.")]
 DryRunDetails = Annotated[
@@ -191,7 +178,7 @@ class PermissionOptions:
 
 SweepSettings = Annotated[
     list[str] | None,
-    typer.Argument(help="Settings for all trials as key=value, e.g. trainer.steps=20.", show_default=False),
+    typer.Argument(help="Settings for all trials as key=value, e.g. trainer.steps=20."),
 ]
 
 

@@ -16,15 +16,12 @@ AtOption = Annotated[
         metavar="KEY=VALUE",
         help="Use only runs with this value of an axis: [bold]--at rollout.n=4[/]. The value best takes each variant's "
         "best, as for a learning rate by default. The value mean averages over all.",
-        show_default=False,
     ),
 ]
 Baseline = Annotated[
     str | None,
     typer.Option(
-        metavar="VARIANT",
-        help="Baseline of the differences; default: grpo, or the first variant of the file.",
-        show_default=False,
+        metavar="VARIANT", help="Baseline of the differences; default: grpo, or the first variant of the file."
     ),
 ]
 OnlySeeds = Annotated[
@@ -32,7 +29,6 @@ OnlySeeds = Annotated[
     typer.Option(
         metavar="SEEDS",
         help="Use only runs of these seeds, e.g. [bold]10-19[/]: those that you trained after an undecided test.",
-        show_default=False,
     ),
 ]
 Budget = Annotated[
@@ -53,8 +49,7 @@ Metric = Annotated[
     list[str] | None,
     typer.Option(
         help="Use this metric, by any name that it was logged under, e.g. [bold]actor/grad_norm[/]; repeatable. The "
-        "first one is the main result.",
-        show_default=False,
+        "first one is the main result."
     ),
 ]
 AcceptDifferences = Annotated[

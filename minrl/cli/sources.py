@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from minrl.cli.help import LOGS_HEADING
 from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import options_to_kwargs
 from minrl.cli.options import LocationOptions
@@ -22,12 +23,11 @@ SOURCES_HELP = (
     "Files or folders of logged runs, study files, [bold]wandb:TEAM/PROJECT[/], an MLflow server, names of sweeps or "
     "imported studies, sweep files, or archives ([bold]toy.zip[/], or [bold]toy.zip:demo[/] for one of its sweeps)."
 )
-SourcesArgument = Annotated[list[str], typer.Argument(metavar="SOURCE...", help=SOURCES_HELP, show_default=False)]
+SourcesArgument = Annotated[list[str], typer.Argument(metavar="SOURCE...", help=SOURCES_HELP)]
 
 
 def _make_import_option(flag: str, metavar: str | None, help_text: str, **kwargs: Any) -> Any:
-    panel = "Reading runs of other tools"
-    return typer.Option(flag, metavar=metavar, help=help_text, show_default=False, rich_help_panel=panel, **kwargs)
+    return typer.Option(flag, metavar=metavar, help=help_text, rich_help_panel=LOGS_HEADING, **kwargs)
 
 
 @dataclass(frozen=True)

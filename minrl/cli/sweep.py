@@ -48,7 +48,6 @@ class SweepOptions:
         typer.Option(
             "--keep-code/--no-keep-code",
             help="Keep variants on their submitted code after you have edited it, until --no-keep-code.",
-            show_default=False,
         ),
     ] = None
     machine: Annotated[
@@ -56,7 +55,6 @@ class SweepOptions:
         typer.Option(
             metavar="GPUS",
             help="With --dry-run: plan for these GPUs instead of this machine, e.g. 8xH100. Two computers: 2x8xH100.",
-            show_default=False,
         ),
     ] = None
     retrain: Retrain = False
@@ -90,11 +88,7 @@ class ExtraSeedOptions:
     max_seeds: Annotated[int | None, typer.Option(min=2, metavar="N", help="Most seeds for --until-decided.")] = None
     claims: Annotated[
         str | None,
-        typer.Option(
-            metavar="FILE",
-            help="Claims file for --confirm and --until-decided, as in `minrl claims`.",
-            show_default=False,
-        ),
+        typer.Option(metavar="FILE", help="Claims file for --confirm and --until-decided, as in `minrl claims`."),
     ] = None
 
 

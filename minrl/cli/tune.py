@@ -26,13 +26,12 @@ def tune_command(
             metavar="SETTING=VALUES",
             help="Values of a setting, e.g. optim.lr=1e-4,3e-4; repeatable for all combinations. Default: a third, one "
             "and three times the learning rate.",
-            show_default=False,
         ),
     ] = None,
     seeds: Annotated[str, typer.Option(help="Seeds for tuning, which the sweep file must not have.")] = "1000-1001",
     metric: Annotated[
         str | None,
-        typer.Option(help="Metric to choose by, e.g. pass@k. Default: the main result.", show_default=False),
+        typer.Option(help="Metric to choose by, e.g. pass@k. Default: the main result."),
     ] = None,
     dry_run: DryRun = False,
     details: DryRunDetails = False,
@@ -57,17 +56,13 @@ def tune_command(
     A verdict of the tuned sweep holds for the chosen values. To compare methods at
     their best values, write the values under `axes` and run `minrl sweep`.
     """
-    from minrl.api.dry_run import print_sweep_plan
-    from minrl.api.sweeping import SweepRequest, build_tuning_submission, run_tuning
-    from minrl.core.terminal import open_console
+    from minrl.api.sweeping import SweepRequest
+    from minrl.api.tuning import run_tuning
     from minrl.extras.tuning.grid import parse_tuning_values
 
     check_details_option(details, dry_run)
     request = SweepRequest(file=file, may_ask=True, **options_to_kwargs(scheduling, location, consent))
     values = parse_tuning_values(over) if over else None
-    if dry_run:
-        print_sweep_plan(build_tuning_submission(request, values, seeds), open_console(), details=details)
-        return
-    *_, exit_code = run_tuning(request, values, seeds, metric)
+    *_, exit_code = run_tuning(request, values, seeds, metric, dry_run, details)
     if exit_code:
         raise typer.Exit(exit_code)

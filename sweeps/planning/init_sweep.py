@@ -12,6 +12,7 @@ from rich.console import Console
 from minrl.core.durations import format_duration
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import default_runs_directory
+from minrl.core.machine_check import format_bytes
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import pluralize
 from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
@@ -33,7 +34,6 @@ from minrl.trainer.config.preset_files import PRESETS_DIR, list_presets
 from minrl.trainer.custom_code.loading import forget_code_folder
 from minrl.trainer.data.prepare.required_datasets import list_required_datasets
 from minrl.trainer.records.input_hashes import clear_code_caches
-from minrl.trainer.trial.display.tables import format_byte_size
 
 SWEEP_WITH_PILOT = "paper_small"
 LONG_SWEEP_S = 7 * 24 * 3600  # from here on, the output names the cost of a seed
@@ -147,13 +147,12 @@ def _print_cost(spec: SweepSpec, trials: Sequence[PlannedTrial], console: Consol
     totals = forecast_sweep_totals(trials)
     if totals.seconds is None:
         lines = [
-            f"estimate: {format_byte_size(totals.disk_bytes)} of disk space, and no GPU. The rehearsal measures the "
-            "time"
+            f"estimate: {format_bytes(totals.disk_bytes)} of disk space, and no GPU. The rehearsal measures the time"
         ]
     else:
         lines = [
             f"estimate: {totals.describe_gpu_hours(spec.price)}; about {format_duration(totals.seconds)} on "
-            f"{totals.machine}; {format_byte_size(totals.disk_bytes)} of disk space",
+            f"{totals.machine}; {format_bytes(totals.disk_bytes)} of disk space",
             FORECAST_NOTE,
         ]
         if totals.seconds > LONG_SWEEP_S:

@@ -21,7 +21,7 @@ from minrl.core.files import read_checksummed_json, write_checksummed_json
 from minrl.core.nonfatal import open_display, warn_on_error
 from minrl.core.run_score import CURVE_NAME, choose_measure
 from minrl.sweeps.planning.estimate.duration import estimate_seconds_left
-from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, TrialRow, TrialState
+from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.progress.matrix import (
     compute_fraction_done,
     format_summary_metrics,
@@ -34,7 +34,7 @@ from minrl.sweeps.progress.table import (
     format_trial_details,
     format_trial_warnings,
 )
-from minrl.sweeps.progress.variant_scores import list_summary_metrics
+from minrl.sweeps.progress.variant_scores import list_summary_metrics, measure_named_scores
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY
 
@@ -214,9 +214,12 @@ class PlainView:
         self._first_with_error: dict[str, str] = {}
         self._last_summary_at = time.monotonic()
         self._printed_states: dict[str, TrialState] = {}  # by trial id
+        self._added_evaluations: dict[str, tuple[str, ...]] = {}  # by the id of a trial that is only evaluated
 
     def __enter__(self) -> Self:
-        self._printed_states = {row.trial_id: row.state for row in self._progress.rows()}
+        rows = self._progress.rows()
+        self._printed_states = {row.trial_id: row.state for row in rows}
+        self._added_evaluations = {row.trial_id: row.pending_evaluations for row in rows if row.pending_evaluations}
         if self._activity:
             self.print_line(_strip_progress(self._activity))
         return self
@@ -246,10 +249,15 @@ class PlainView:
         """Prints trials that have ended. One that failed earlier is printed again after this submission has run it."""
         for row in rows:
             if row.state not in FINISHED_OR_FAILED:
-                self._printed_states.pop(row.trial_id, None)
+                had_ended = self._printed_states.pop(row.trial_id, None) in FINISHED_STATES
+                if had_ended and row.pending_evaluations:  # a later submission has added them
+                    self._added_evaluations[row.trial_id] = row.pending_evaluations
             elif self._printed_states.get(row.trial_id) is not row.state:
                 self._printed_states[row.trial_id] = row.state
-                self.print_line(_describe_ended_trial(self._shorten_known_error(row)))
+                if row.state in FINISHED_STATES and (names := self._added_evaluations.pop(row.trial_id, ())):
+                    self.print_line(_describe_evaluated_trial(row, names))
+                else:
+                    self.print_line(_describe_ended_trial(self._shorten_known_error(row)))
 
     def _shorten_known_error(self, row: TrialRow) -> TrialRow:
         if row.state is not TrialState.failed:
@@ -321,6 +329,14 @@ def _describe_running_phases(rows: Sequence[TrialRow]) -> str:
 def _strip_progress(activity: str) -> str:
     """The activity without its progress."""
     return activity.partition(":")[0]
+
+
+def _describe_evaluated_trial(row: TrialRow, names: Sequence[str]) -> str:
+    """The results of these named evaluations. That of the training has not changed."""
+    measure = choose_measure(row.metrics)
+    scores = measure_named_scores([row], measure)
+    results = [f"{name} {measure.format(scores.get(name, {}).get(row.label))}".strip() for name in names]
+    return f"{row.name}: evaluated, {', '.join(results)}"
 
 
 def _describe_ended_trial(row: TrialRow) -> str:

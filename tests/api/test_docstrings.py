@@ -19,7 +19,7 @@ import pytest
 
 import minrl
 from minrl.api import explaining, preparing, stepping, training
-from minrl.api.training import as_overrides
+from minrl.api.settings import as_overrides
 from tests.extras.rehearsal.test_rehearsal import in_this_process  # noqa: F401  # a fixture
 from tests.in_process import _restored
 from tests.trainer.conftest import TINY

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from minrl.api.arguments import resolve_tracking_uri
-from minrl.api.training import as_overrides
+from minrl.api.settings import as_overrides
 from minrl.cli.options import parse_module_name
 from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import ConfigError, MachineError

@@ -17,7 +17,7 @@ import pytest
 import minrl
 from minrl import ConfigError, MachineError, TrialError
 from minrl.api.child import call_in_child
-from minrl.api.training import as_overrides
+from minrl.api.settings import as_overrides
 from minrl.trainer.config.compose import compose
 
 QUICK = {

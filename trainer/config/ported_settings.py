@@ -155,6 +155,7 @@ _ADVICE_BY_AMBIGUOUS_NAME = {
     **dict.fromkeys(("num_steps", "total_steps", "train_steps", "num_warmup_steps"), _STEP_UNITS),
     "batch_size": "rollout.prompts_per_step counts the problems of a step, and trainer.updates_per_step splits them",
 }
+_CONFIG_SIZES = ("vocab_size", "head_dim", "sliding_window")  # keys of config.json that are no settings
 _SECTIONS = ("algorithm", "task", "model", "rollout", "engine", "optim", "trainer", "evaluation")
 
 
@@ -162,6 +163,8 @@ def describe_ported_key(key: str) -> str:
     """The end of the error for an unknown key that other trainers have, such as ``learning_rate``; otherwise empty."""
     section, _, rest = key.lower().partition(".")
     name = rest if rest and section in _SECTIONS else key.lower()
+    if name in _CONFIG_SIZES:
+        return ": a pretrained model has its sizes in its config.json, and a toy model has a fixed vocabulary"
     if name in _KEY_BY_SYNONYM:
         return f" (did you mean {_KEY_BY_SYNONYM[name]!r}?)"
     if name in _ADVICE_BY_AMBIGUOUS_NAME:

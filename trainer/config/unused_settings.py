@@ -58,7 +58,7 @@ UNUSED_BY_BASE: UnusedSettings = {
     "engine.threads": "write model.base.threads, or model.sft.threads for a given model",
     "optim.lr": "write model.base.lr, or model.sft.lr for a given model",
     **dict.fromkeys((f"rollout.max_{name}" for name in ("response_length", "prompt_length", "tokens_in_flight")), None),
-    "rollout": "a base's report is sampled 4 times a problem by the built-in sampler, so leave it out",
+    "rollout": "to sample in another way, run `minrl evaluate` on the base model's folder",
     **dict.fromkeys(("algorithm", "optim", "trainer", "engine", "evaluation", "program", "tracking"), _NOT_TRAINED),
     **_RESOURCES,
 }

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -37,6 +37,7 @@ from minrl.trainer.evaluation.metrics import (
     rows_by_set_and_difficulty,
 )
 from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
+from minrl.trainer.evaluation.request import EvaluationRequest
 from minrl.trainer.evaluation.rules import (
     SINGLE_TURN_HINT,
     ModelRules,
@@ -70,30 +71,6 @@ PROBLEM_SETTINGS = ("scale", "task", "task.name", "task.params.train")
 AS_TRAINED = "as the trial was trained"
 
 MetricsBySubset = dict[str, dict[str, EvaluationMetrics]]
-
-
-@dataclass(frozen=True)
-class EvaluationRequest:
-    """What the user asks for. Models are named as the user wrote them.
-
-    If `problems` is None, all are used. If `max_response_length` is None, it is chosen. A trial's record may name a
-    task in a module of `allowed_code`.
-    """
-
-    model: str
-    overrides: Sequence[str] = ()
-    data: Sequence[str] = ()
-    against: str | None = None
-    k: int = 4
-    problems: int | None = None
-    seed: int = 0
-    max_response_length: int | None = None
-    runs_dir: Path = Path("runs")
-    allowed_code: Sequence[str] = ()
-    temperature: float | None = None  # if this or `top_p` is None, it is that of the trial's evaluations, or 1
-    top_p: float | None = None
-    single_turn: bool = False  # without the tools, replies and stop strings of any task
-    left_out: Collection[str] | None = None  # the ids of the problems that were trained on, if they are known
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,6 @@ A sweep copies code, but not data. So a trial compares its data with those of it
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -114,11 +113,6 @@ def find_changed_eval_inputs(record: TrialRecord, task: TaskConfig) -> list[str]
     """
     changed = find_changed_inputs(record.environment(), TrialConfig(task=task), FileChanges(record.path.parent))
     return [label for label in changed if not (label.startswith("task.params.train") and task.params.get("eval"))]
-
-
-def is_dataset_input(label: str, task: TaskConfig) -> bool:
-    """Whether this key of `hash_trial_inputs` is a file or folder with problems."""
-    return re.split(r"[.=\[]", label.removeprefix("task.params."))[0] in data_path_parameters(task.name)
 
 
 def clear_hash_caches() -> None:

@@ -45,8 +45,3 @@ def write_solve_count_table(path: Path, table: pa.Table) -> None:
     """Writes rows with `SCHEMA` atomically."""
     with atomic_path(path) as temporary:
         pq.write_table(table, temporary, compression="zstd", write_page_checksum=True)
-
-
-def read_problem_ids(path: Path) -> list[str]:
-    """The ids of the evaluated problems, in their order."""
-    return list(pq.read_table(path, columns=["problem_id"])["problem_id"].to_pylist())

@@ -40,7 +40,8 @@ from minrl.trainer.evaluation.named import (
     list_task_modules,
 )
 from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
-from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationRequest, plan_evaluation, run_evaluation
+from minrl.trainer.evaluation.request import EvaluationRequest
+from minrl.trainer.evaluation.run import EvaluationPlan, plan_evaluation, run_evaluation
 from minrl.trainer.evaluation.size import final_evaluation_size
 from minrl.trainer.records.base_model import find_recorded_base_id
 from minrl.trainer.records.content_hashes import weights_hash

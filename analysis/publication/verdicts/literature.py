@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from html import escape
+from typing import NamedTuple
 
 from minrl.analysis.claims.claims_file import format_claims_option
 from minrl.analysis.claims.literature import PaperStatement, PaperVerdicts, load_disagreements
@@ -20,55 +21,61 @@ from minrl.core.text_table import Cell, StyledText, TextTable
 
 TITLE = "Papers' claims, and these runs"
 _STYLE = "table { table-layout: fixed; } th.v { width: 19em; } code { font-size: 12px; }"
-DISAGREEMENT_HEADING = "Where papers disagree"
+
+
+class _Section(NamedTuple):
+    """A table of statements under a heading, with the commands that test them."""
+
+    heading: str
+    statements: Sequence[PaperStatement]
+    commands: Sequence[str] = ()
 
 
 def render_literature_html(papers: Mapping[str, PaperVerdicts]) -> str:
-    verdict_heading = _choose_verdict_heading(papers)
-    body = [f"<h1>{TITLE}</h1>", f"<p>{escape(_format_introduction(papers))}</p>", f"<h2>{DISAGREEMENT_HEADING}</h2>"]
-    for question, statements in load_disagreements(papers).items():
-        body.append(
-            f"<section><h3>{escape(question)}</h3>{_render_disagreement_table(statements, verdict_heading)}</section>"
+    head = f"<thead><tr><th>claim<th class=v>{_choose_verdict_heading(papers)}<th>difference</tr></thead>"
+    body = [f"<h1>{TITLE}</h1>", f"<p>{escape(_format_introduction(papers))}</p>"]
+    for section in _list_sections(papers):
+        rows = "".join(
+            f"<tr><td>{escape(statement.claim.statement)}<br><span class=faint>{escape(statement.source)}</span>"
+            f"<td>{render_badge(statement.status, statement.label, statement.progress)}{_format_tuned_suffix(statement)}"
+            f"<td>{sentence_to_html(statement.explanation_text)}</tr>"
+            for statement in section.statements
         )
-    for paper in papers.values():
-        title = escape(paper.catalogue.title)
-        citation = escape(paper.catalogue.claims[0].paper)
-        body.append(f"<section><h2>{title}</h2><p class=faint>{citation}</p>")
-        commands = "".join(f"<p><code>{escape(line)}</code></p>" for line in _list_reproduction_commands(paper))
-        body.append(f"{_render_claims_table(paper.statements.values(), verdict_heading)}{commands}</section>")
+        commands = "".join(f"<p><code>{escape(line)}</code></p>" for line in section.commands)
+        body.append(f"<section><h2>{escape(section.heading)}</h2><table>{head}{rows}</table>{commands}</section>")
     return render_html_document(TITLE, body, _STYLE)
 
 
 def render_literature_markdown(papers: Mapping[str, PaperVerdicts]) -> str:
-    verdict_heading = _choose_verdict_heading(papers).capitalize()
-    lines = [f"# {TITLE}", "", _format_introduction(papers), "", f"## {DISAGREEMENT_HEADING}"]
-    for question, statements in load_disagreements(papers).items():
+    head = ["Claim", _choose_verdict_heading(papers).capitalize(), "Difference"]
+    paragraphs = [f"# {TITLE}", _format_introduction(papers)]
+    for section in _list_sections(papers):
         rows: list[list[Cell]] = [
             [
-                statement.claim.statement,
-                statement.claim.paper,
-                f"{statement.label}{_format_progress_suffix(statement)}{_format_tuned_suffix(statement)}",
-            ]
-            for statement in statements
-        ]
-        lines += ["", f"### {question}", "", TextTable(["Claim", "Paper", verdict_heading], rows).markdown()]
-    for paper in papers.values():
-        lines += ["", f"## {paper.catalogue.title}", "", paper.catalogue.claims[0].paper, ""]
-        rows = [
-            [
-                f"{statement.claim.statement} ({statement.claim.where})",
+                f"{statement.claim.statement} ({statement.source})",
                 (
-                    StyledText(statement.label, "bold"),
-                    _format_progress_suffix(statement),
+                    StyledText(", ".join(filter(None, (statement.label, statement.progress))), "bold"),
                     _format_tuned_suffix(statement),
                 ),
                 style_commands_as_code(statement.explanation_text),
             ]
-            for statement in paper.statements.values()
+            for statement in section.statements
         ]
-        lines.append(TextTable(["Claim", verdict_heading, "Difference"], rows).markdown())
-        lines += [line for commands in _list_reproduction_commands(paper) for line in ("", f"`{commands}`")]
-    return "\n".join(lines) + "\n"
+        paragraphs += [f"## {section.heading}", TextTable(head, rows).markdown()]
+        paragraphs += [f"`{line}`" for line in section.commands]
+    return "\n\n".join(paragraphs) + "\n"
+
+
+def _list_sections(papers: Mapping[str, PaperVerdicts]) -> Iterator[_Section]:
+    """The questions on which papers disagree, and then each paper."""
+    for question, statements in load_disagreements(papers).items():
+        yield _Section(f"Papers disagree: {question}", statements)
+    for paper in papers.values():
+        yield _Section(paper.catalogue.title, list(paper.statements.values()), _list_reproduction_commands(paper))
+
+
+def _format_tuned_suffix(statement: PaperStatement) -> str:
+    return " (tuned)" if statement.is_tuned else ""
 
 
 def _choose_verdict_heading(papers: Mapping[str, PaperVerdicts]) -> str:
@@ -87,14 +94,6 @@ def _format_introduction(papers: Mapping[str, PaperVerdicts]) -> str:
     return text
 
 
-def _format_progress_suffix(statement: PaperStatement) -> str:
-    return f", {statement.progress}" if statement.progress else ""
-
-
-def _format_tuned_suffix(statement: PaperStatement) -> str:
-    return " (tuned)" if statement.is_tuned else ""
-
-
 def _list_reproduction_commands(paper: PaperVerdicts) -> list[str]:
     """The commands that reproduce these results: a line for the built-in sweeps, then one for tuned or custom ones."""
     runs = [f"minrl sweep {sweep}" for sweep in paper.sweeps]
@@ -106,24 +105,3 @@ def _list_reproduction_commands(paper: PaperVerdicts) -> list[str]:
         claims = format_claims_option(paper.catalogue.file, sweeps)
         lines.append(" && ".join([*runs, f"minrl claims {' '.join(sweeps)}{claims}"]))
     return lines
-
-
-def _render_disagreement_table(statements: Iterable[PaperStatement], verdict_heading: str) -> str:
-    rows = "".join(
-        f"<tr><td>{escape(statement.claim.statement)}<td>{escape(statement.claim.paper)}<td>"
-        f"{render_badge(statement.status, statement.label, statement.progress)}{_format_tuned_suffix(statement)}</tr>"
-        for statement in statements
-    )
-    return (
-        f"<table><thead><tr><th>claim<th>paper<th class=v>{verdict_heading}</tr></thead><tbody>{rows}</tbody></table>"
-    )
-
-
-def _render_claims_table(statements: Iterable[PaperStatement], heading: str) -> str:
-    rows = "".join(
-        f"<tr><td>{escape(statement.claim.statement)}<br><span class=faint>{escape(statement.claim.where)}</span>"
-        f"<td>{render_badge(statement.status, statement.label, statement.progress)}{_format_tuned_suffix(statement)}"
-        f"<td>{sentence_to_html(statement.explanation_text)}</tr>"
-        for statement in statements
-    )
-    return f"<table><thead><tr><th>claim<th class=v>{heading}<th>difference</tr></thead><tbody>{rows}</tbody></table>"

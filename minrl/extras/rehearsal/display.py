@@ -8,12 +8,12 @@ from pathlib import Path
 from rich.console import Console
 
 from minrl.core.durations import format_duration
+from minrl.core.machine_check import format_bytes
 from minrl.core.values import pluralize
 from minrl.extras.rehearsal.results import Rehearsal, RehearsedTrial
 from minrl.sweeps.file.values import GpuPrice
 from minrl.sweeps.planning.estimate.needs import print_warning
 from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, SweepTotals
-from minrl.trainer.trial.display.tables import format_byte_size
 
 
 def print_first_step(trial: RehearsedTrial, console: Console) -> None:
@@ -45,9 +45,9 @@ def _format_first_step_rows(measured: Mapping[str, float]) -> Iterator[tuple[str
 
 def _format_measurement_rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]:
     measured = trial.measured
-    memory = f"{format_byte_size(measured['host_memory_bytes'])} on the host"
+    memory = f"{format_bytes(measured['host_memory_bytes'])} on the host"
     if "gpu_memory_bytes" in measured:
-        memory = f"{format_byte_size(measured['gpu_memory_bytes'])} on the first GPU, {memory}"
+        memory = f"{format_bytes(measured['gpu_memory_bytes'])} on the first GPU, {memory}"
     yield "peak memory", f"{memory}, with the stand-in" if trial.is_shrunk else memory
     trained = measured["longest_trained_tokens"]
     sampled = measured["longest_sampled_tokens"]
@@ -69,8 +69,7 @@ def _format_measurement_rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]
         return
     yield (
         "files",
-        f"{format_byte_size(measured['checkpoint_bytes'])} a checkpoint, {format_byte_size(measured['policy_bytes'])} "
-        "a model",
+        f"{format_bytes(measured['checkpoint_bytes'])} a checkpoint, {format_bytes(measured['policy_bytes'])} a model",
     )
 
 
@@ -80,7 +79,7 @@ def print_totals(totals: SweepTotals, trials: int, is_measured: bool, price: Gpu
         needs.append(f"about {format_duration(totals.seconds)} on {totals.machine}")
     if totals.gpu_hours:
         needs.append(totals.describe_gpu_hours(price))
-    needs.append(f"{format_byte_size(totals.disk_bytes)} of disk space")
+    needs.append(f"{format_bytes(totals.disk_bytes)} of disk space")
     console.print(f"{pluralize(trials, 'trial')} to run: {'; '.join(needs)}", soft_wrap=True)
     if is_measured:
         console.print(

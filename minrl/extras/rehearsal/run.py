@@ -15,6 +15,7 @@ from rich.console import Console
 from minrl.core.errors import ConfigError
 from minrl.core.host import read_host_memory
 from minrl.core.locks import hold_file_lock
+from minrl.core.machine_check import format_bytes
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import format_scalar, pluralize
 from minrl.extras.rehearsal.display import print_conclusion, print_measurements, print_totals
@@ -41,7 +42,6 @@ from minrl.sweeps.running.sweep_checks import check_machine, check_sweep_data, c
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.records.directory import REHEARSALS_DIR, TrialIdentity
 from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
-from minrl.trainer.trial.display.tables import format_byte_size
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.fitting import with_settings
 from minrl.trainer.trial.gpu_needs import make_share_estimate
@@ -260,8 +260,7 @@ def _find_memory_failure(trial: RehearsedTrial) -> Failure | None:
     if needed <= usable:
         return None
     message = (
-        f"a trial needs {format_byte_size(needed)} of host memory, and Ray leaves {format_byte_size(usable)} on this "
-        "machine"
+        f"a trial needs {format_bytes(needed)} of host memory, and Ray leaves {format_bytes(usable)} on this machine"
     )
     if trial.measured["host_memory_bytes"] <= usable:  # smaller passes would not stop the growth
         return Failure("memory that grows in each step", "", f"by its last step, {message}")
@@ -275,8 +274,8 @@ def _describe_memory_shortage(rehearsed: Sequence[RehearsedTrial], concurrency: 
     needed = concurrency * trial_bytes
     if needed > usable:
         yield (
-            f"with {pluralize(concurrency, 'trial')} at a time, the sweep needs {format_byte_size(needed)} of host "
-            f"memory, and Ray leaves {format_byte_size(usable)} on this machine: add --concurrency "
+            f"with {pluralize(concurrency, 'trial')} at a time, the sweep needs {format_bytes(needed)} of host "
+            f"memory, and Ray leaves {format_bytes(usable)} on this machine: add --concurrency "
             f"{int(usable // trial_bytes)}"
         )
 

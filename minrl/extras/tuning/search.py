@@ -30,6 +30,7 @@ from minrl.core.text_table import TextTable
 from minrl.core.values import format_scalar, pluralize
 from minrl.extras.tuning.file import write_tuned_sweep_file
 from minrl.extras.tuning.grid import ChosenValues, TuningGrid, build_tuning_grid, widen_grid
+from minrl.extras.tuning.metric import make_no_direction_error
 from minrl.extras.tuning.stages import (
     build_next_tuning_stage,
     find_best_cell_given_parents,
@@ -205,7 +206,7 @@ def measure_grid(runs: Runs, grid: TuningGrid, metric: str | None) -> BestValues
     comparisons = Comparisons([runs], checks=False, choose_by=metric)
     endpoint = comparisons.choose_deciding_endpoint()
     if metric is not None and endpoint != comparisons.resolve_endpoint(metric):
-        raise ConfigError(f"--metric {metric}: it is unknown whether higher or lower is better. Name a score or a loss")
+        raise make_no_direction_error(metric)
     is_ambiguous = metric is None and len(choose_headline_endpoints(runs)) > 1
     if is_ambiguous or (best := comparisons.find_best_values(list(grid))) is None:
         raise ConfigError(f"{runs.sweep} has no single accuracy or reward to choose by: name one with --metric")

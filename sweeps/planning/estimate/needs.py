@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 
 from minrl.core.durations import format_duration
+from minrl.core.machine_check import format_bytes
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.estimate.duration import compute_local_concurrency, compute_makespan, find_measured_speed
 from minrl.sweeps.planning.trials import PlannedTrial
@@ -17,7 +18,7 @@ from minrl.trainer.config.accelerators import MachineSpec
 from minrl.trainer.config.model import list_model_paths
 from minrl.trainer.config.reward_choice import describe_trained_reward
 from minrl.trainer.config.setting_warnings import list_setting_warnings
-from minrl.trainer.trial.display.tables import build_estimate_table, format_byte_size
+from minrl.trainer.trial.display.tables import build_estimate_table
 from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate_gpu_memory_share, estimate_trial_resources
 from minrl.trainer.trial.forecast.shapes import describe_unknown_size, list_unknown_sizes
 from minrl.trainer.trial.machine_needs import drop_unused_accelerator, estimate_published_bytes, peak_disk_bytes
@@ -57,7 +58,7 @@ def print_memory_needs(
         largest = max(needs, key=lambda need: need.memory.peak)
         up_to = "up to " if len(needs) > 1 else ""
         where = f"on each {largest.accelerator}" if largest.accelerator else "of memory"
-        console.print(f"a trial needs {up_to}{format_byte_size(largest.memory.peak)} {where}")
+        console.print(f"a trial needs {up_to}{format_bytes(largest.memory.peak)} {where}")
     if needs:
         for line in max((need.requirements for need in needs), key=len):  # they hardly differ between variants
             console.print(line, soft_wrap=True)
@@ -92,12 +93,10 @@ def print_disk_needs(
         return
     final_bytes = sum(disk.after for disk in disks)
     peak_bytes = peak_disk_bytes(disks, concurrency)
-    console.print(
-        f"they write {format_byte_size(final_bytes)} in all, and up to {format_byte_size(peak_bytes)} while they run"
-    )
+    console.print(f"they write {format_bytes(final_bytes)} in all, and up to {format_bytes(peak_bytes)} while they run")
     if is_other_machine:
         total_bytes = peak_bytes + estimate_published_bytes(list_model_paths(trial.config.model for trial in trials))
-        console.print(f"with the models' files, the machine needs {format_byte_size(total_bytes)} of disk space")
+        console.print(f"with the models' files, the machine needs {format_bytes(total_bytes)} of disk space")
 
 
 def estimate_local_seconds(

@@ -5,24 +5,22 @@ MLflow is imported only if there is a store to check, because this takes seconds
 
 from __future__ import annotations
 
+import io
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cache, partial
 from pathlib import Path
 
 from minrl.core.addresses import default_tracking_uri, make_sqlite_uri, parse_sqlite_path
-from minrl.core.errors import DamagedError
+from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.files import find_free_path
 from minrl.core.keys import SINGLE
 from minrl.core.terminal import open_console, with_progress_bar
-from minrl.sweeps.running.locks import lock_sweep
 from minrl.sweeps.running.repair.faults import FileFault
 from minrl.sweeps.running.repair.syncing import list_syncable_sweeps, list_trial_records, sync_to_mlflow
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.tracking.contents import read_mirror_file
 from minrl.trainer.records.tracking.database import has_older_schema, open_updated_copy
-from minrl.trainer.records.tracking.earlier_runs import upgrade_earlier_runs
-from minrl.trainer.records.tracking.mirror import resend_trial_to_mlflow
 from minrl.trainer.records.tracking.missing import UnsyncedData, find_unsynced_data
 from minrl.trainer.records.tracking.store import (
     DamagedStoreError,
@@ -107,17 +105,12 @@ def _list_records_or_empty(sweep_dir: Path) -> list[TrialRecord]:
 
 
 def _find_unsynced_trials(sweep_dir: Path, uri: str, readable_uri: str) -> Iterator[FileFault]:
-    tracking = MlflowTarget(uri, None)
-    tag_runs_once = cache(partial(upgrade_earlier_runs, uri, sweep_dir))
+    sync_once = cache(partial(_sync_and_capture, sweep_dir, uri))
     records = with_progress_bar(_list_records_or_empty(sweep_dir), f"comparing {sweep_dir.name} with MLflow")
     for gap in find_unsynced_data(MlflowTarget(readable_uri), sweep_dir.name, records):
         if gap and not gap.only_newer:
-            yield FileFault(
-                gap.record.path,
-                _describe_missing_data(gap),
-                "it is sent again",
-                partial(_resend_trial, tracking, gap, tag_runs_once),
-            )
+            repair = partial(_repair_by_sync, gap.record, uri, sync_once)
+            yield FileFault(gap.record.path, _describe_missing_data(gap), "it is sent again", repair)
 
 
 def _describe_missing_data(gap: UnsyncedData) -> str:
@@ -135,7 +128,16 @@ def _describe_missing_data(gap: UnsyncedData) -> str:
     return "; ".join(problems)
 
 
-def _resend_trial(tracking: MlflowTarget, gap: UnsyncedData, tag_runs: Callable[[], None]) -> None:
-    with lock_sweep(gap.record.path.parent), explain_store_errors(tracking.uri):
-        tag_runs()  # otherwise only this run would get the sweep's id
-        resend_trial_to_mlflow(tracking, gap)
+def _sync_and_capture(sweep_dir: Path, uri: str) -> str:
+    """Runs `minrl sync`, and returns what it prints."""
+    output = io.StringIO()
+    sync_to_mlflow([sweep_dir.name], sweep_dir.parent, uri, open_console(file=output))
+    return output.getvalue().strip()
+
+
+def _repair_by_sync(record: TrialRecord, uri: str, sync: Callable[[], str]) -> None:
+    """Raises `ConfigError` with the output of `sync` if MLflow still lacks a part of the trial."""
+    output = sync()
+    with explain_store_errors(uri):
+        if any(find_unsynced_data(MlflowTarget(uri), record.path.parent.name, [record])):
+            raise ConfigError(output)

@@ -10,7 +10,7 @@ from rich.console import Console
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.keys import SINGLE
 from minrl.core.terminal import with_progress_bar
-from minrl.core.values import join_truncated
+from minrl.core.values import join_truncated, pluralize
 from minrl.sweeps.planning.ledger import list_sweep_names, read_ledger
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.running.locks import SweepRunningError, lock_sweep
@@ -63,9 +63,7 @@ def sync_to_mlflow(
     for name, archive in archives.items():
         with explain_store_errors(uri):
             num_trials = sum(len(page.trials) for page in send_archive_to_mlflow(uri, *archive))
-        console.print(
-            f"{name}: {_format_count(num_trials, 'trial')} in the experiment {archive[0].name}", soft_wrap=True
-        )
+        console.print(f"{name}: {pluralize(num_trials, 'trial')} in the experiment {archive[0].name}", soft_wrap=True)
     is_complete = True
     for name in sweeps:
         try:
@@ -105,7 +103,7 @@ def _send_policies(names: Collection[str], sweep_dir: Path, uri: str) -> str:
     """Logs the models of the named variants and runs, and returns what to print."""
     records = _list_intact_records(sweep_dir)
     chosen = [record for record in records if _list_names(record).intersection(names)]
-    text = _format_count(log_policies_to_mlflow(uri, chosen), "new model")
+    text = pluralize(log_policies_to_mlflow(uri, chosen), "new model")
     if lacking := [record.identity().run_name for record in chosen if not has_final_policy(record)]:
         text += f"; no finished model of {join_truncated(lacking, 3)}"
     if chosen and len(records) > 1:
@@ -137,7 +135,7 @@ def _sync_sweep(sweep: str, sweep_dir: Path, uri: str, write_pages: PageWriter |
     update_run_pages(tracking, compared)
     if plan is not None:
         finish_mlflow_sweep_run(read_ledger(sweep_dir), plan, tracking, write_pages)
-    suffix = f"; {_format_count(num_corrupted, 'damaged trial')} left out: see `minrl doctor`" if num_corrupted else ""
+    suffix = f"; {pluralize(num_corrupted, 'damaged trial')} left out: see `minrl doctor`" if num_corrupted else ""
     return f"{sweep}: {_describe_sync_result(compared, gaps, unsent)}{suffix}", len(unsent) + num_corrupted
 
 
@@ -154,23 +152,19 @@ def _describe_sync_result(
     num_complete = len(compared) - len(gaps)
     if not gaps:
         return (
-            f"{_format_count(num_complete, 'trial')} compared, nothing was missing"
+            f"{pluralize(num_complete, 'trial')} compared, nothing was missing"
             if compared
             else "no trial has ended yet"
         )
     points = sum(gap.points for gap in gaps) - sum(gap.points for gap in unsent)
     files = sum(len(gap.files) for gap in gaps) - sum(len(gap.files) for gap in unsent)
     stored = _format_amounts(points, files) or ("settings" if len(unsent) < len(gaps) else "nothing")
-    line = f"{stored} of {_format_count(len(gaps), 'trial')} sent; {num_complete} already complete"
+    line = f"{stored} of {pluralize(len(gaps), 'trial')} sent; {num_complete} already complete"
     if not unsent:
         return line
     lacking = _format_amounts(sum(gap.points for gap in unsent), sum(len(gap.files) for gap in unsent)) or "settings"
-    return f"{line}; MLflow still lacks {lacking} of {_format_count(len(unsent), 'trial')}: see the warnings"
+    return f"{line}; MLflow still lacks {lacking} of {pluralize(len(unsent), 'trial')}: see the warnings"
 
 
 def _format_amounts(points: int, files: int) -> str:
-    return " and ".join(_format_count(count, name) for count, name in ((points, "point"), (files, "file")) if count > 0)
-
-
-def _format_count(number: int, name: str) -> str:
-    return f"{number} {name}" + ("" if number == 1 else "s")
+    return " and ".join(pluralize(count, name) for count, name in ((points, "point"), (files, "file")) if count > 0)

@@ -87,20 +87,6 @@ def test_a_claim_whose_sweep_is_missing_is_tested_on_the_other_sweeps_of_its_pap
     assert evaluate_paper_claims([other])["claims"].statements[4].status is ClaimStatus.contradicted
 
 
-def test_a_row_says_at_how_many_learning_rates_its_claim_holds(planted: Planted) -> None:
-    clipping = planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}, sweep="clipping")
-    rates = [
-        planted({"reinforce": {SCORE: gain}, "raftpp": {}}, sweep="learning_rate", axes={"optim.lr_scale": scale})
-        for scale, gain in ((0.333, 0.05), (1.0, -0.05), (3.0, -0.05))
-    ]
-    statements = evaluate_paper_claims([clipping, *rates])["claims"].statements
-    assert statements[4].explanation_text.endswith("It holds at 2 of 3 values of optim.lr_scale.")
-    assert not statements[5].verdict.by_value
-    tuned = as_tuned(planted({"reinforce": {SCORE: -0.05}, "raftpp": {}}, sweep="ranking_tuned"))
-    text = evaluate_paper_claims([tuned, *rates])["claims"].statements[4].explanation_text
-    assert text.endswith("If all variants share one value, it holds at 2 of 3 values of optim.lr_scale.")
-
-
 def test_tuned_runs_take_precedence_and_the_row_says_what_tuning_has_changed(planted: Planted) -> None:
     untuned = planted({"grpo": {}, "dapo": {}, "lite_ppo": {SCORE: 0.05}}, sweep="minimal_recipe")
     tuned = as_tuned(planted({"grpo": {}, "lite_ppo": {SCORE: -0.05}}, sweep="ranking_tuned"), grpo=3.0)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from io import StringIO
 from pathlib import Path
 
+import pytest
 from rich.console import Console
 
 from minrl.analysis.compare.brief import Brief
@@ -176,6 +177,21 @@ def test_the_log_line_of_an_ended_trial_agrees_with_the_summary() -> None:
         "grpo, seed 0: done at step 80/80, training accuracy 50.0%, last entropy 0.100, last KL 0.020",
         "grpo, seed 0: done at step 80/80, held-out accuracy 25.0%, last entropy 0.100, last KL 0.020",
     ]
+
+
+@pytest.mark.parametrize("is_added_later", [False, True])
+def test_the_log_line_of_a_trial_that_was_only_evaluated_has_the_new_result(is_added_later: bool) -> None:
+    key = keys.final_key(keys.VAL_ALL, keys.average_at(4))
+    trained = replace(ROW, state=TrialState.done, step=80, metrics={key: 0.25})
+    waiting = replace(trained, state=TrialState.planned, pending_evaluations=("svamp",))
+    evaluated = replace(trained, metrics={key: 0.25, keys.evaluation_key("svamp", key): 0.75})
+    answers = iter([[trained if is_added_later else waiting], [waiting], [evaluated]])
+    output = StringIO()
+    progress = SweepProgress(lambda: next(answers), "mine", "a toy")
+    with make_progress_view(Console(file=output, width=100), progress) as view:
+        progress.rows(now=True)
+        view.refresh()
+    assert output.getvalue().splitlines() == ["grpo, seed 0: evaluated, svamp 75.0%"]
 
 
 def test_trials_resumed_after_a_crash_share_one_line() -> None:

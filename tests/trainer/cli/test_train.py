@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import re
 import shutil
 import signal
@@ -129,10 +128,11 @@ def test_base_trains_once_and_reports_by_difficulty(minrl: Minrl, tmp_path: Path
     first = minrl("base", *of_a_base)
     assert first.returncode == 0, first.stderr
     assert "one" in first.stdout
-    assert "all wrong" in first.stdout
+    assert "mixed" in first.stdout
     (folder,) = (report.parent for report in (tmp_path / "runs" / ".bases").glob("*/report.json"))
-    report = json.loads((folder / "report.json").read_text())
-    assert report["all"]["problems"] == 12
+    assert "12 problems x 4 samples" in first.stdout
+    assert first.stdout.splitlines()[-1].endswith(folder.name)
+    assert "warning" not in first.stderr
     written = (folder / "model.safetensors").stat().st_mtime_ns
     assert minrl("base", *of_a_base).returncode == 0
     assert (folder / "model.safetensors").stat().st_mtime_ns == written

@@ -14,8 +14,9 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.evaluation import policy_sampler
 from minrl.trainer.evaluation.base_model import BaseModelEvaluation
 from minrl.trainer.evaluation.display import describe_evaluation_plan, list_evaluation_warnings
+from minrl.trainer.evaluation.request import EvaluationRequest
 from minrl.trainer.evaluation.results import build_evaluation_summary
-from minrl.trainer.evaluation.run import EvaluationRequest, plan_evaluation, run_evaluation
+from minrl.trainer.evaluation.run import plan_evaluation, run_evaluation
 from minrl.trainer.models.build import build_character_tokenizer
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.rollout import Rollout

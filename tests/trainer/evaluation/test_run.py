@@ -13,9 +13,9 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config.compose import compose
 from minrl.trainer.data.prepared import DEFAULT_INSTRUCTION
 from minrl.trainer.evaluation.display import list_evaluation_warnings
+from minrl.trainer.evaluation.request import EvaluationRequest
 from minrl.trainer.evaluation.run import (
     EvaluationPlan,
-    EvaluationRequest,
     EvaluationResult,
     plan_evaluation,
     run_evaluation,

@@ -39,5 +39,4 @@ def test_training_data_count_for_an_evaluation_if_the_held_out_problems_are_part
     input_hashes.hash_path_contents.cache_clear()
     record = SimpleNamespace(environment=lambda: environment, path=tmp_path / "trial")
     changed = input_hashes.find_changed_eval_inputs(record, config.task)
-    assert [input_hashes.is_dataset_input(place, config.task) for place in changed] == [True] * (not has_held_out_set)
-    assert not input_hashes.is_dataset_input("module train", config.task)
+    assert [label.startswith("task.params.train") for label in changed] == [True] * (not has_held_out_set)

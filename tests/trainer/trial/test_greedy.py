@@ -10,7 +10,8 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.evaluation.metrics import ALL
-from minrl.trainer.evaluation.run import EvaluationRequest, plan_evaluation, run_evaluation
+from minrl.trainer.evaluation.request import EvaluationRequest
+from minrl.trainer.evaluation.run import plan_evaluation, run_evaluation
 from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR
 from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, CODE_WARNINGS, TrialIdentity, TrialRecord
 from minrl.trainer.records.reevaluation import (

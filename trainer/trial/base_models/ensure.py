@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import itertools
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
 import torch
-from transformers import PreTrainedModel, PreTrainedTokenizerBase
+from transformers import PreTrainedModel
 
 from minrl.core.allocator import keep_freed_memory
 from minrl.core.errors import ConfigError
@@ -24,7 +24,6 @@ from minrl.trainer.config.device import pick_device
 from minrl.trainer.custom_code.stop_signals import confirm_custom_results
 from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask, SupervisedTask, Task
-from minrl.trainer.data.heldout_sample import select_validation_problems
 from minrl.trainer.models.attention import resolve_dtype
 from minrl.trainer.models.build import build_character_tokenizer, load_policy, load_policy_for_training
 from minrl.trainer.models.packing import pack_by_token_budget
@@ -32,21 +31,15 @@ from minrl.trainer.models.pretrained import find_pretrained_model
 from minrl.trainer.models.saving import copy_base_model_files, save_chat_template, save_model
 from minrl.trainer.records.cached_folders import ensure_cached_folder
 from minrl.trainer.records.trial_ids import base_model_hash
-from minrl.trainer.rewards.accuracy import compute_accuracy_metrics
-from minrl.trainer.rewards.grading import grade_rollouts
-from minrl.trainer.rollout import Group, Problem
-from minrl.trainer.sampling import TrainingSampler
-from minrl.trainer.sampling.decoding.network import find_unsupported_reason
-from minrl.trainer.sampling.episodes import EpisodeSampler
+from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
-from minrl.trainer.sampling.native_sampler import NativeSampler
-from minrl.trainer.sampling.transformers_sampler import TransformersSampler, build_generation_config
+from minrl.trainer.sampling.transformers_sampler import build_generation_config
 from minrl.trainer.tasks.arithmetic import ArithmeticTask
 from minrl.trainer.trial.base_models.reuse import TRAINING_HASH_KEY, find_identical_base_model, hash_toy_training
 from minrl.trainer.trial.base_models.sft_loss import encode_with_prefixes, sft_forward_backward, token_counts
 from minrl.trainer.trial.base_models.toy_training import StepCallback, train_toy_base
 
-REPORT_PROBLEMS = 32  # for given models, whose responses are long; toy models answer all problems
+BaseModelReport = dict[str, object]  # the content of report.json
 
 
 def ensure_base_model(
@@ -58,9 +51,8 @@ def ensure_base_model(
     """The folder (or hub name) of the base model in Hugging Face format, which is trained if necessary.
 
     Concurrent callers wait for each other. `on_step` is called after every training step. `base` is the base's id, if
-    the caller knows it (`base_model_hash`). The folder of a trained base also holds report.json: accuracy by
-    difficulty and the shares of groups that are all wrong, mixed and all correct. Raises `ConfigError` like
-    `find_pretrained_model`, and for a task without training examples.
+    the caller knows it (`base_model_hash`). Raises `ConfigError` like `find_pretrained_model`, and for a task
+    without training examples.
     """
     pretrained = find_pretrained_model(config.model)
     if pretrained is not None and not needs_base_training(config.model):
@@ -77,11 +69,11 @@ def _train_base_model(config: TrialConfig, pretrained: Path | None, folder: Path
     torch.set_num_threads(config.model.base.threads if pretrained is None else config.model.sft.threads)
     task = load_task(config.task)
     try:
-        report = (
-            _train_and_save_toy(config, task, folder, on_step)
-            if pretrained is None
-            else _fine_tune_and_save(config, pretrained, task, folder, on_step)
-        )
+        if pretrained is None:
+            report = _train_and_save_toy(config, task, folder, on_step)
+        else:
+            report = _fine_tune_and_save(config, pretrained, task, folder, on_step)
+        confirm_custom_results()
     finally:
         torch.set_num_threads(threads)
         close_task(task)
@@ -107,7 +99,7 @@ def _train_and_save_toy(config: TrialConfig, task: Task, folder: Path, on_step: 
     save_model(model, folder)
     with translate_disk_errors(folder):
         tokenizer.save_pretrained(folder)
-    report = build_base_model_report(model, tokenizer, folder, task, task.heldout(), config)
+    report: BaseModelReport = {"parameters": model.num_parameters()}
     if key is not None:
         report[TRAINING_HASH_KEY] = key
     return report
@@ -128,9 +120,7 @@ def _fine_tune_and_save(
     save_model(model, folder)
     copy_base_model_files(pretrained, folder)
     save_chat_template(folder, config.model.chat_template)
-    return build_base_model_report(
-        model, rules.tokenizer, folder, task, select_validation_problems(task, REPORT_PROBLEMS), config
-    )
+    return {"parameters": model.num_parameters()}
 
 
 # --- sft --------------------------------------------------------------------------------------------------------------
@@ -178,59 +168,3 @@ def fine_tune(
             group["lr"] = recipe.lr * min(1.0, (step + 1) / recipe.warmup_steps) * max(0.05, 1 - step / recipe.steps)
         optimizer.step()
         on_step(step + 1, recipe.steps, loss)
-
-
-# --- report -----------------------------------------------------------------------------------------------------------
-# Reports what a base model can do: accuracy by difficulty, and the share of groups with right and wrong answers.
-
-
-REPORT_GROUP_SIZE = 4  # the group size of the report
-
-BaseModelReport = dict[str, object]
-
-
-def build_base_model_report(
-    model: PreTrainedModel,
-    tokenizer: PreTrainedTokenizerBase,
-    folder: Path,
-    task: Task,
-    problems: Sequence[Problem],
-    config: TrialConfig,
-) -> BaseModelReport:
-    """The content of report.json: the number of parameters, and a summary of "all" problems and of each difficulty.
-
-    folder: where the model is saved.
-    """
-    sampler = EpisodeSampler(_build_report_sampler(model, tokenizer, config), EpisodeRules(config, task, folder))
-    sampled = sampler.sample(problems, REPORT_GROUP_SIZE, derive_seed(config.model.base_seed, "report"))
-    groups = grade_rollouts(task, sampled, replace(config.task, reward=None))  # all rewards share a base model
-    confirm_custom_results()
-    by_difficulty: dict[str, list[Group]] = {}
-    for group in groups:
-        by_difficulty.setdefault(group.problem.difficulty, []).append(group)
-    return {
-        "parameters": sum(parameter.numel() for parameter in model.parameters()),
-        "all": _summarize_groups(groups),
-        **{difficulty: _summarize_groups(members) for difficulty, members in sorted(by_difficulty.items())},
-    }
-
-
-def _build_report_sampler(
-    model: PreTrainedModel, tokenizer: PreTrainedTokenizerBase, config: TrialConfig
-) -> TrainingSampler:
-    """The faster of the samplers that run everywhere. So the report does not depend on how trials sample."""
-    rollout = replace(config.rollout, temperature=1.0)
-    if find_unsupported_reason(model) is None:
-        dtype = resolve_dtype(config.model.sft.dtype, model.device) if config.model.sft.steps else torch.float32
-        return NativeSampler(model, tokenizer, rollout, dtype)
-    return TransformersSampler(model, tokenizer, rollout)
-
-
-def _summarize_groups(groups: Sequence[Group]) -> dict[str, float]:
-    return {
-        "problems": len(groups),
-        **compute_accuracy_metrics(groups, REPORT_GROUP_SIZE),
-        "all_wrong_frac": sum(group.all_wrong for group in groups) / len(groups),
-        "mixed_frac": sum(group.mixed for group in groups) / len(groups),
-        "all_correct_frac": sum(group.all_correct for group in groups) / len(groups),
-    }

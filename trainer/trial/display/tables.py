@@ -1,18 +1,11 @@
-"""Tables on the terminal: a base model's accuracy, and the estimated needs of a trial."""
+"""The table of a trial's estimated needs, for the terminal."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
-from minrl.core import keys
 from minrl.core.machine_check import format_bytes
-from minrl.core.run_score import format_percent
 from minrl.core.text_table import TextTable
 from minrl.trainer.trial.forecast.estimate import TrialEstimate
 from minrl.trainer.trial.forecast.memory import RESERVED_GIB
-
-HEADINGS = {"all_wrong_frac": "all wrong", "mixed_frac": "mixed", "all_correct_frac": "all correct"}
 
 _REUSED = "reuses the memory of updates"
 _MEMORY_REMARKS = {  # parts of a trial's memory, with remarks
@@ -39,14 +32,6 @@ _DISK_REMARKS = {  # parts of what a trial writes, with remarks
     "metrics": "with MLflow's copy",
 }
 
-format_byte_size = format_bytes
-
-
-def base_model_report_table(report: Mapping[str, Any]) -> TextTable:
-    """The table of a base model's report.json, with one row per difficulty."""
-    rows = {name: row for name, row in report.items() if isinstance(row, Mapping)}
-    return _difficulty_table(f"base model of {report['parameters']:,} parameters", rows)
-
 
 def build_estimate_table(estimate: TrialEstimate, title: str) -> TextTable:
     """Memory of the fullest GPU (or of the process), and the work and time of a step.
@@ -62,11 +47,11 @@ def build_estimate_table(estimate: TrialEstimate, title: str) -> TextTable:
     rows.append(["parameters", format_with_si_prefix(estimate.parameters)])
     source = "of the task's problems" if estimate.prompt_known else "as rollout.max_prompt_length and the model allow"
     rows.append(["longest prompt", f"{estimate.prompt_tokens:,} tokens", source])
-    rows.append(["memory", format_byte_size(memory.peak), memory_remark])
+    rows.append(["memory", format_bytes(memory.peak), memory_remark])
     for name, remark in _MEMORY_REMARKS.items():
         if getattr(memory, name) and (name not in ("checkpoint", "average") or memory.process):
             note = _REUSED if name == "sampler" and memory.lent else remark
-            rows.append([f"  {name}", format_byte_size(getattr(memory, name)), note])
+            rows.append([f"  {name}", format_bytes(getattr(memory, name)), note])
     if not memory.process:
         offloaded = "a copy of a checkpoint"
         if memory.average:
@@ -75,13 +60,11 @@ def build_estimate_table(estimate: TrialEstimate, title: str) -> TextTable:
             offloaded += ", and what is offloaded"
         host_remark = f"{offloaded}, all ranks" if estimate.ranks > 1 else offloaded
         host = memory.host + 2 * memory.average + memory.checkpoint * estimate.ranks
-        rows.append(["host memory", format_byte_size(host), host_remark])
+        rows.append(["host memory", format_bytes(host), host_remark])
     disk = estimate.disk
-    rows.append(
-        ["disk", format_byte_size(disk.peak), f"during training, and {format_byte_size(disk.after)} afterwards"]
-    )
+    rows.append(["disk", format_bytes(disk.peak), f"during training, and {format_bytes(disk.after)} afterwards"])
     for name, remark in _DISK_REMARKS.items():
-        rows.append([f"  {name}", format_byte_size(getattr(disk, name)), remark])
+        rows.append([f"  {name}", format_bytes(getattr(disk, name)), remark])
     short, long = estimate.response_range
     response = f"{estimate.lengths.response:,.0f} tokens ({short:,.0f} to {long:,.0f})"
     mean = f"assumed: {response}, prompts {estimate.lengths.prompt:,.0f}"
@@ -109,16 +92,3 @@ def format_with_si_prefix(value: float) -> str:
         if value >= size:
             return f"{value / size:,.4g} {unit}"
     return f"{value:,.0f} "
-
-
-def _difficulty_table(title: str, rows: Mapping[str, Mapping[str, float]]) -> TextTable:
-    columns = list(next(iter(rows.values())))
-    head = ["difficulty", *(HEADINGS.get(column, column.replace("_at_", "@")) for column in columns)]
-    lines = [[name, *(_format_report_value(key, row[key]) for key in columns)] for name, row in rows.items()]
-    return TextTable(head, lines, "lr", title, framed=True)
-
-
-def _format_report_value(key: str, value: float) -> str:
-    if key == keys.PROBLEMS:
-        return f"{value:.0f}"
-    return f"{value:.3f}" if key.startswith(keys.SCORE) else format_percent(value)

@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from minrl.core.machine_check import format_bytes
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.sampling import MIN_PROBLEMS_PER_CALL, train_sampling_options
@@ -34,7 +35,6 @@ from minrl.trainer.step.sync_check import check_sampler_sync
 from minrl.trainer.trial import memory
 from minrl.trainer.trial.averaging import WeightAverage
 from minrl.trainer.trial.checkpoints import CheckpointSaver
-from minrl.trainer.trial.display.tables import format_byte_size
 from minrl.trainer.trial.forecast.compute_time import count_eval_problems
 from minrl.trainer.trial.rehearsal.fake_samplers import (
     SHORT_RESPONSE_TOKENS,
@@ -228,11 +228,11 @@ class EdgeCaseRunner:
             self._events.send_measurements(**{f"{kind}_step_growth_bytes": per_step})
             if kind == "host":
                 self._events.send_measurements(host_later_growth_bytes=per_step * (steps - growth.steps))
-            total = f"{format_byte_size(per_step * steps)} in {steps:,} steps"
+            total = f"{format_bytes(per_step * steps)} in {steps:,} steps"
             if batch_ratio > 1:
-                total += f", or {format_byte_size(per_step * steps * batch_ratio)} if it grows with each response"
+                total += f", or {format_bytes(per_step * steps * batch_ratio)} if it grows with each response"
             name = "GPU" if kind == "gpu" else kind
-            self._events.send("warning", f"{name} memory grows by {format_byte_size(per_step)} a step. That is {total}")
+            self._events.send("warning", f"{name} memory grows by {format_bytes(per_step)} a step. That is {total}")
 
     def save_last_checkpoint(self) -> Path:
         """Writes a checkpoint with all the state that custom code has gathered. Returns the folder of checkpoints."""

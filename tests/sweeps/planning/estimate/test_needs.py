@@ -11,13 +11,13 @@ import torch
 from rich.console import Console
 
 from minrl.core.errors import ConfigError, MissingError
+from minrl.core.machine_check import format_bytes
 from minrl.sweeps.file.spec import GpuPrice, load_spec
 from minrl.sweeps.planning.estimate.needs import group_variants_by_estimate, print_disk_needs, print_setting_warnings
 from minrl.sweeps.planning.estimate.totals import describe_gpu_cost, forecast_sweep_totals
 from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.machine import check_enough_gpus, describe_slow_bfloat16
-from minrl.trainer.trial.display.tables import format_byte_size
 
 WriteSpec = Callable[..., Path]
 Minrl = Callable[..., tuple[int, str]]
@@ -64,9 +64,7 @@ def test_a_sweep_s_disk_space_is_added_up(write_spec: WriteSpec) -> None:
 
     printed = StringIO()
     print_disk_needs(trials, needs, 2, Console(file=printed, width=200))
-    assert (
-        f"{format_byte_size(len(trials) * disk.after)} in all, and up to {format_byte_size(most)}" in printed.getvalue()
-    )
+    assert f"{format_bytes(len(trials) * disk.after)} in all, and up to {format_bytes(most)}" in printed.getvalue()
 
 
 @pytest.mark.parametrize(("gpus", "accelerator"), [(0, None), (1, "l4-24gb")])

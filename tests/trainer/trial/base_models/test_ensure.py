@@ -3,6 +3,7 @@ from __future__ import annotations
 import json
 import os
 import socket
+import statistics
 import string
 from collections.abc import Callable
 from pathlib import Path
@@ -16,6 +17,7 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.models.build import build_character_tokenizer
 from minrl.trainer.records.trial_ids import base_model_hash
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from tests.trainer.trial.base_models.sampled_groups import sample_groups_by_level
 
 Compose = Callable[..., TrialConfig]
 QUICK = ("model.base.skill_steps=4", "model.base.habit_steps=2")
@@ -49,16 +51,14 @@ def test_a_base_that_is_there_is_not_trained_again(tiny_config: Compose, tmp_pat
 
 
 @pytest.mark.long
-def test_the_report_tells_accuracy_and_composition_by_level(tiny_config: Compose, bases_dir: Path) -> None:
-    report = json.loads((ensure_base_model(tiny_config(), bases_dir) / "report.json").read_text())
-    assert set(report) == {"parameters", "training", "all", "one", "far2"}
-    for part in ("all", "one", "far2"):
-        summary = report[part]
-        assert summary["all_wrong_frac"] + summary["mixed_frac"] + summary["all_correct_frac"] == pytest.approx(1)
-        assert summary["pass_at_4"] == pytest.approx(1 - summary["all_wrong_frac"])
-    assert report["one"]["problems"] + report["far2"]["problems"] == report["all"]["problems"] == 12
-    assert report["one"]["average_at_4"] > 0.3
-    assert report["far2"]["average_at_4"] < 0.1
+def test_a_base_solves_easy_problems_and_no_far_ones(tiny_config: Compose, bases_dir: Path) -> None:
+    config = tiny_config()
+    accuracy = {
+        level: statistics.mean(group.num_correct / 4 for group in groups)
+        for level, groups in sample_groups_by_level(config, ensure_base_model(config, bases_dir)).items()
+    }
+    assert accuracy["one"] > 0.3
+    assert accuracy["far2"] < 0.1
 
 
 @pytest.mark.parametrize(("preset", "family"), [("tiny_qwen2", "qwen2"), ("tiny_llama", "llama")])

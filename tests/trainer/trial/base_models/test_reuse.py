@@ -1,6 +1,5 @@
 """A toy base model is trained only once, also if tasks differ in what its training does not read."""
 
-from minrl.core.files import read_json
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 
 SHORT = ("model.base.skill_steps=6", "model.base.habit_steps=2")
@@ -24,7 +23,6 @@ def test_a_copy_has_the_files_that_training_would_write(tiny_config, tmp_path):
     assert copied != first
     assert not was_trained
     assert contents(copied) == contents(made(other, tmp_path / "alone")[0])
-    assert read_json(copied / "report.json")["all"]["problems"] == 8
 
 
 def test_other_demonstrations_another_seed_or_a_damaged_twin_are_trained(tiny_config, tmp_path):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import json
 import math
 import shutil
 from collections.abc import Callable, Iterator
@@ -141,8 +140,6 @@ def test_sft_model_is_cached_and_keeps_the_settings_of_its_source(
     assert told == [(1, 3), (2, 3), (3, 3)]
     for name in ("generation_config.json", "tokenizer.json", "chat_template.jinja"):
         assert (folder / name).read_bytes() == (given / name).read_bytes()
-    report = json.loads((folder / "report.json").read_text())
-    assert report["all"]["problems"] == 3
     weights = [(each / "model.safetensors").read_bytes() for each in (folder, given)]
     assert weights[0] != weights[1]
     same = replace(config, seed=5, algorithm=AlgorithmConfig(clip_ratio_high=0.3))

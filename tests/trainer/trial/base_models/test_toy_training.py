@@ -9,7 +9,6 @@ import pytest
 import torch
 
 from minrl.core.errors import ConfigError
-from minrl.core.files import read_json
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import load_task
@@ -25,6 +24,7 @@ from minrl.trainer.trial.base_models.toy_training import (
     _iter_batches,
     _split_by_length,
 )
+from tests.trainer.trial.base_models.sampled_groups import sample_groups_by_level
 
 Compose = Callable[..., TrialConfig]
 
@@ -89,10 +89,11 @@ def test_a_toy_of_the_preset_can_do_sums_and_answers_at_once_in_half_of_them(tmp
     config, steps = compose(["scale=tiny"]), list[int]()
     folder = ensure_base_model(config, tmp_path, lambda step, _, loss: steps.append(step))
     assert steps[-1] < 330
-    report = read_json(folder / "report.json")
-    assert report["far2"]["mixed_frac"] == report["far3"]["mixed_frac"] == 0
-    assert 0.25 < report["all"]["mixed_frac"] < 0.42
-    assert report["all"]["all_correct_frac"] < 0.04
+    by_level = sample_groups_by_level(config, folder)
+    groups = [group for members in by_level.values() for group in members]
+    assert not any(group.mixed for group in by_level["far2"] + by_level["far3"])
+    assert 0.25 < sum(group.mixed for group in groups) / len(groups) < 0.42
+    assert sum(group.all_correct for group in groups) / len(groups) < 0.04
     task = load_task(config.task)
     problems = [problem for problem in task.heldout() if problem.difficulty in ("sum2", "sum4")]
     generator = NativeSampler(load_policy(folder, torch.float32), load_tokenizer(folder), config.rollout, torch.float32)
