@@ -13,6 +13,7 @@ from rich.filesize import decimal
 
 from minrl.core.addresses import redact_credentials
 from minrl.core.errors import ConfigError
+from minrl.core.file_sizes import measure_size
 from minrl.core.installation import require_full_install
 from minrl.core.terminal import open_console
 from minrl.core.text_table import Cell, StyledText, TextTable
@@ -35,7 +36,7 @@ from minrl.sweeps.running.activity import (
     watch_sweep_activity,
 )
 from minrl.sweeps.running.killed_jobs import correct_killed_trials
-from minrl.sweeps.running.repair.disk_space import describe_disk_use, measure_size
+from minrl.sweeps.running.repair.disk_space import describe_disk_use
 from minrl.sweeps.running.start_log import describe_failed_starts, read_start_log, summarize_failed_starts
 from minrl.sweeps.storage.shared_folder import SharedFolder, open_shared_sweep_folder
 

@@ -89,3 +89,8 @@ def reword_for_python(text: str) -> str:
 def truncate_message(text: str) -> str:
     """Cuts the middle out of a long message. Its start (what is wrong) and its end (what to do) remain."""
     return text if len(text) <= MAX_MESSAGE_CHARS else f"{text[: MAX_MESSAGE_CHARS - 300]} ... {text[-200:]}"
+
+
+def first_error_line(error: BaseException) -> str:
+    """The first line of the error's message, or the name of its class if it has none."""
+    return (str(error).strip() or type(error).__name__).splitlines()[0]

@@ -17,7 +17,13 @@ from minrl.core.values import format_scalar
 from minrl.sweeps.file.overrides import format_override, format_override_value
 from minrl.sweeps.file.spec import Scalar, SweepSpec
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import flatten_override, flatten_preset, is_free_form, override_key
+from minrl.trainer.config.compose import (
+    flatten_override,
+    flatten_preset,
+    is_free_form,
+    list_preset_choices,
+    override_key,
+)
 from minrl.trainer.config.preset_files import PRESET_GROUPS
 from minrl.trainer.config.reward_choice import needs_negative_rewards
 
@@ -73,7 +79,7 @@ def check_presets_kept(spec: SweepSpec, variant: str, axes: Mapping[str, Scalar]
     own_axes = spec.own_axes.get(variant, {})
     own = [*spec.variants[variant], *(format_override(key, axes[key]) for key in own_axes)]
     axes = {key: value for key, value in axes.items() if key not in own_axes}
-    presets = _choose_presets([*own, *(format_override(key, value) for key, value in axes.items())])
+    presets = list_preset_choices([*own, *(format_override(key, value) for key, value in axes.items())])
     changes_method = any(override_key(override).startswith("algorithm.") for override in own)
     for setting in _list_outside_settings(spec, own, axes):
         group = setting.key.partition(".")[0]
@@ -127,15 +133,10 @@ def _flatten_single_settings(overrides: Sequence[str]) -> dict[str, Any]:
     return {key: value for override in singles for key, value in flatten_override(override).items()}
 
 
-def _choose_presets(overrides: Sequence[str]) -> dict[str, str]:
-    """The last preset of each group."""
-    return {key: text.partition("=")[2] for text in overrides if (key := override_key(text)) in PRESET_GROUPS}
-
-
 def _find_defining_values(spec: SweepSpec, group: str, name: str) -> dict[str, Any]:
     keys = set(_list_changed_keys(spec.scale, group, name))
     if group == "algorithm":
-        named = [_choose_presets([*spec.overrides, *own]).get(group) for own in spec.variants.values()]
+        named = [list_preset_choices([*spec.overrides, *own]).get(group) for own in spec.variants.values()]
         others = {str(other) for other in spec.axes.get(group, named) if other is not None}
         changed = {key for other in others for key in _list_changed_keys(spec.scale, group, other)}
         keys.update(key for part in _METHOD_PARTS if part & changed for key in part)

@@ -21,15 +21,10 @@ _MAX_NAMED = 3  # variants in a note
 
 
 class VariantScore(NamedTuple):
-    """mean: over finished trials. note: what it is, if it is not the usual result. evaluation: where it comes from."""
+    """mean: over finished trials. note: what it is, if it is not the usual result."""
 
     mean: float
     note: str
-    evaluation: str
-
-    @property
-    def is_final(self) -> bool:
-        return self.evaluation != CURVE
 
 
 def list_summary_metrics(measure: Measure) -> tuple[str, ...]:
@@ -65,7 +60,7 @@ def measure_variant_scores(rows: Sequence[TrialRow]) -> dict[str, VariantScore]:
             row.read_late_result(measure) if prefix == CURVE else measure.read(row.metrics, [prefix]) for row in trials
         )
         if measured := [value for value in values if value is not None]:
-            scores[label] = VariantScore(fmean(measured), notes.get(prefix, "").format(measure=measure), prefix)
+            scores[label] = VariantScore(fmean(measured), notes.get(prefix, "").format(measure=measure))
     return scores
 
 

@@ -14,7 +14,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from importlib import import_module
 from pathlib import Path
@@ -24,7 +24,7 @@ import psutil
 import ray
 from ray.job_config import JobConfig
 
-from minrl.core.errors import ConfigError, MachineError
+from minrl.core.errors import ConfigError, MachineError, first_error_line
 from minrl.core.host import available_cores
 from minrl.core.installation import format_install_command
 from minrl.core.processes import is_process_alive
@@ -32,7 +32,6 @@ from minrl.core.signals import block_scheduler_signals
 from minrl.sweeps.ray_tune.process_starts import ProcessStartWatcher
 from minrl.sweeps.ray_tune.usage_stats import disable_usage_stats
 from minrl.sweeps.storage.stopping import StopRequest
-from minrl.trainer.config import TrialConfig
 
 RAY_ENV_VARS = {
     "RAY_AIR_NEW_OUTPUT": "0",
@@ -59,18 +58,15 @@ class _SlowStartError(MachineError):
 
 
 @contextmanager
-def connect_to_ray(
-    address: str | None, stop: StopRequest, trials: Sequence[TrialConfig] = (), concurrency: int | None = None
-) -> Iterator[None]:
+def connect_to_ray(address: str | None, stop: StopRequest) -> Iterator[None]:
     """Starts Ray, or connects to the cluster at `address`. After the block, all processes started here have ended.
 
-    `trials` will run, `concurrency` at a time. Without them, Ray gets all cores. A nested block uses the same Ray, and
-    ends it.
+    A nested block uses the same Ray, and ends it.
     """
     os.environ.update(RAY_ENV_VARS)
     try:
         if not ray.is_initialized():
-            _init_ray_with_retries(address, stop, trials, concurrency)
+            _init_ray_with_retries(address, stop)
             if address is None:
                 _check_loopback()
         yield
@@ -78,12 +74,10 @@ def connect_to_ray(
         _shut_down_ray()
 
 
-def _init_ray_with_retries(
-    address: str | None, stop: StopRequest, trials: Sequence[TrialConfig], concurrency: int | None
-) -> None:
+def _init_ray_with_retries(address: str | None, stop: StopRequest) -> None:
     for attempt in range(1, START_ATTEMPTS + 1):
         try:
-            _init_ray(address, stop, trials, concurrency)
+            _init_ray(address, stop)
             return
         except _SlowStartError:
             if attempt == START_ATTEMPTS or stop.is_requested():
@@ -91,7 +85,7 @@ def _init_ray_with_retries(
             _shut_down_ray()
 
 
-def _init_ray(address: str | None, stop: StopRequest, trials: Sequence[TrialConfig], concurrency: int | None) -> None:
+def _init_ray(address: str | None, stop: StopRequest) -> None:
     earlier_children = psutil.Process().children()
     # After a signal, trials still finish their step. This needs Ray's daemons, so they must not receive SIGTERM. Ray
     # also replaces this process's handler of SIGTERM, so signals are delayed until `stop.install`. SIGINT is delayed
@@ -100,7 +94,7 @@ def _init_ray(address: str | None, stop: StopRequest, trials: Sequence[TrialConf
         _reset_auth_token_cache()
         try:
             if address is None:
-                _start_local_ray(trials, concurrency)
+                _start_local_ray()
             else:
                 _join_cluster(address)
         finally:
@@ -165,8 +159,8 @@ def _get_process_name(process: psutil.Process) -> str | None:
 # --- the start --------------------------------------------------------------------------------------------------------
 
 
-def _start_local_ray(trials: Sequence[TrialConfig], concurrency: int | None) -> None:
-    """Starts Ray with the number of CPUs that the trials reserve at the same time."""
+def _start_local_ray() -> None:
+    """Starts Ray with all available cores."""
     # Otherwise Ray writes a key into the user's home, which may be read-only in a container.
     # Needed until tests/upstream/test_ray.py::test_local_token fails.
     os.environ.setdefault("RAY_AUTH_TOKEN", secrets.token_hex(32))
@@ -186,13 +180,13 @@ def _start_local_ray(trials: Sequence[TrialConfig], concurrency: int | None) -> 
         ):
             ray.init(
                 address="local",
-                num_cpus=_count_needed_cpus(trials, concurrency) if trials else available_cores(),
+                num_cpus=available_cores(),
                 include_dashboard=False,
                 object_store_memory=OBJECT_STORE_BYTES,
                 **_prepare_init_options(),
             )
     except Exception as error:  # Ray raises this if its daemons do not start in time
-        reason = str(error).splitlines()[0] if str(error) else type(error).__name__
+        reason = first_error_line(error)
         if "AF_UNIX path length" in reason:
             raise MachineError(
                 f"Ray did not start: the path of the temporary folder, {tempfile.gettempdir()}, is too long for its "
@@ -260,18 +254,12 @@ def _reset_auth_token_cache() -> None:
         import_module("ray._raylet").AuthenticationTokenLoader.instance().reset_cache()
 
 
-def _count_needed_cpus(trials: Sequence[TrialConfig], concurrency: int | None) -> int:
-    cpus_per_trial = [trial.resources.cpus * trial.engine.ranks for trial in trials]
-    peak_cpus = sum(sorted(cpus_per_trial, reverse=True)[:concurrency])
-    return max(1, min(math.ceil(peak_cpus), available_cores()))
-
-
 def _join_cluster(address: str) -> None:
     """Connects to a running cluster."""
     try:
         ray.init(address=address, **_prepare_init_options())
     except (ConnectionError, ValueError) as error:
-        reason = str(error).splitlines()[0]
+        reason = first_error_line(error)
         raise ConfigError(f"no Ray cluster at --address {address} ({reason}): start one with `ray start`") from None
 
 

@@ -13,7 +13,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, cast, get_type_hints
 
 from minrl.core.encodings import fix_surrogates
-from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.errors import ConfigError, did_you_mean, first_error_line
 from minrl.core.limits import check_override_nesting
 from minrl.trainer.config.backslashes import check_no_lost_backslash
 from minrl.trainer.config.bare_words import reject_bare_word
@@ -235,7 +235,7 @@ def _compose_dict_config(overrides: Sequence[str]) -> DictConfig:
     overrides = list(map(fix_surrogates, overrides))
     for override in overrides:
         check_override_key(override)
-    choices = _list_preset_choices(overrides)
+    choices = list_preset_choices(overrides)
     keys = set(map(override_key, overrides))
     try:
         if "task" not in choices and "task.name" not in keys:
@@ -265,7 +265,7 @@ def list_checker_task_overrides(overrides: Sequence[str]) -> list[str]:
     keys = set(map(override_key, overrides))
     if not has_reward_function(overrides) or not _names_data_file(overrides) or keys & {"task", "task.name"}:
         return []
-    scale = {group: name for group, name in _list_preset_choices(overrides).items() if group == "scale"}
+    scale = {group: name for group, name in list_preset_choices(overrides).items() if group == "scale"}
     scale_task = compose_presets(scale).task
     return [f"task.name={scale_task.name}" if "train" in scale_task.params else "task=math"]
 
@@ -275,7 +275,8 @@ def has_reward_function(overrides: Sequence[str]) -> bool:
     return bool(rewards) and rewards[-1] != "null"
 
 
-def _list_preset_choices(overrides: Sequence[str]) -> dict[str, str]:
+def list_preset_choices(overrides: Sequence[str]) -> dict[str, str]:
+    """The last preset of each group."""
     return {key: text.partition("=")[2] for text in overrides if (key := override_key(text)) in PRESET_GROUPS}
 
 
@@ -392,7 +393,7 @@ def _parse_override(text: str) -> Override:
             if attempt < len(candidates):
                 continue
             hint = ": write keys without quotes" if re.search(r"""['"]\s*:""", value) else ""
-            raise ConfigError(f"override {text!r} cannot be read ({_first_error_line(error)}){hint}") from error
+            raise ConfigError(f"override {text!r} cannot be read ({first_error_line(error)}){hint}") from error
         if not override.is_sweep_override() or is_free_form(key.lstrip("+")):
             break  # otherwise it is text with a comma
     if override.package is not None or override.is_sweep_override():
@@ -420,11 +421,6 @@ def _string_setting_keys() -> frozenset[str]:
                 yield name
 
     return frozenset(keys(TrialConfig))
-
-
-def _first_error_line(error: Exception) -> str:
-    """The first line of Hydra's error. The parser's error below it does not have it."""
-    return next(iter(str(error).strip().splitlines()), type(error).__name__)
 
 
 def check_override_key(override: str) -> None:

@@ -19,7 +19,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Literal, TypeVar
 
-from minrl.core.errors import MissingError
+from minrl.core.errors import MissingError, first_error_line
 from minrl.core.files import read_json
 
 T = TypeVar("T")
@@ -212,7 +212,7 @@ def download_model(name: str) -> Path:
     try:
         return Path(_retry_while_busy(download, name, DOWNLOAD_PATIENCE_S))
     except Exception as error:  # a full disk, or an error of the HTTP library, which depends on the client's version
-        cause = str(error).partition("\n")[0] or type(error).__name__
+        cause = first_error_line(error)
         raise MissingError(f"{name} could not be downloaded ({cause}): run the command again to resume") from error
 
 

@@ -18,7 +18,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from minrl.core.errors import ConfigError, MissingError
+from minrl.core.errors import ConfigError, MissingError, first_error_line
 from minrl.core.files import atomic_path, write_json
 from minrl.trainer.rollout import Turn
 
@@ -199,10 +199,6 @@ def is_tolerance(text: str) -> bool:
         return 0 < float(text.removesuffix("%")) < math.inf
     except ValueError:
         return False
-
-
-def first_error_line(error: Exception) -> str:
-    return (str(error).strip() or type(error).__name__).splitlines()[0]
 
 
 def read_manifest(path: Path) -> dict[str, Any] | None:

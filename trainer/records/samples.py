@@ -12,7 +12,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from minrl.core import keys
-from minrl.core.errors import make_damaged_error
+from minrl.core.errors import first_error_line, make_damaged_error
 from minrl.core.files import atomic_path
 from minrl.trainer.rollout import Problem
 
@@ -187,4 +187,4 @@ def read_parquet_rows(path: Path, columns: Sequence[str] | None = None) -> list[
     except (pa.ArrowException, OSError) as error:
         if isinstance(error, FileNotFoundError) or getattr(error, "errno", None):  # a failed read is no corruption
             raise
-        raise make_damaged_error(path, str(error).splitlines()[0]) from error
+        raise make_damaged_error(path, first_error_line(error)) from error

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from minrl.core.errors import MissingError
+from minrl.core.file_sizes import measure_size
 from minrl.core.gpus import read_gpu_memory_gib, read_visible_gpus
 from minrl.core.host import read_host_memory
 from minrl.core.machine_check import (
@@ -203,7 +203,7 @@ def find_disk_shortage(
     peak = _estimate_peak_disk_bytes(workload) if measured_bytes is None else measured_bytes
     if peak + download_bytes <= free:
         return
-    used = sum(map(_folder_bytes, workload.folders))
+    used = measure_size(workload.folders)
     needed = peak + download_bytes - used
     if needed <= free:
         return
@@ -250,14 +250,6 @@ def _estimate_disk(config: TrialConfig) -> DiskEstimate:
     shape = read_decoder_shape(config.model)
     _, expected, _ = build_forecast_scenarios(config, None)
     return estimate_disk_usage(config, shape, shape.parameters, expected.lengths)
-
-
-def _folder_bytes(folder: Path) -> int:
-    total = 0
-    for file in folder.rglob("*"):
-        with suppress(FileNotFoundError):  # another worker has replaced a checkpoint
-            total += file.lstat().st_size
-    return total
 
 
 def estimate_published_bytes(paths: Iterable[str]) -> float:

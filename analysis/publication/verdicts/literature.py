@@ -37,7 +37,8 @@ def render_literature_html(papers: Mapping[str, PaperVerdicts]) -> str:
     for section in _list_sections(papers):
         rows = "".join(
             f"<tr><td>{escape(statement.claim.statement)}<br><span class=faint>{escape(statement.source)}</span>"
-            f"<td>{render_badge(statement.status, statement.label, statement.progress)}{_format_tuned_suffix(statement)}"
+            f"<td>{render_badge(statement.status, statement.label, statement.progress)}"
+            f"{_format_tuned_suffix(statement)}"
             f"<td>{sentence_to_html(statement.explanation_text)}</tr>"
             for statement in section.statements
         )

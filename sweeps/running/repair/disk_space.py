@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -12,6 +11,7 @@ from rich.filesize import decimal
 
 from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.file_sizes import iter_file_names, measure_size
 from minrl.sweeps.planning.commands import OUTPUT_DIR
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, read_ledger, require_sweep
 from minrl.sweeps.running.locks import lock_sweep
@@ -61,30 +61,10 @@ def _list_weights(sweep_dir: Path, rows: Iterable[TrialRow]) -> list[Path]:
     for trial in (row.path for row in rows):
         parents = (trial, *trial.glob(f"{ENDS_DIR}/step_*"), *trial.glob(f"{ABANDONED_DIR}/*"))
         paths += [parent / name for parent in parents for name in (*MODEL_DIRS, "checkpoints")]
-        outputs = (Path(file) for parent in parents for file in _list_files(parent / OUTPUT_DIR))
+        outputs = (Path(file) for parent in parents for file in iter_file_names(parent / OUTPUT_DIR))
         paths += [file for file in outputs if file.suffix in WEIGHT_SUFFIXES]
     root = sweep_dir.resolve()
     return [path for path in paths if path.exists() and not path.is_symlink() and path.resolve().is_relative_to(root)]
-
-
-def _list_files(path: Path) -> Iterator[str]:
-    """As text, because a large sweep has so many files that building their `Path`s takes longer than finding them."""
-    if path.is_file():
-        yield str(path)
-    for parent, _, names in os.walk(path):
-        yield from (f"{parent}/{name}" for name in names)
-
-
-def measure_size(paths: Iterable[Path]) -> int:
-    """The bytes of these files and folders. A file with several hard links counts once."""
-    sizes = {}
-    for file in (file for path in paths for file in _list_files(path)):
-        try:
-            stat = os.lstat(file)
-        except FileNotFoundError:  # a running trial has just removed it
-            continue
-        sizes[stat.st_dev, stat.st_ino] = stat.st_size
-    return sum(sizes.values())
 
 
 def describe_disk_use(sweep_dir: Path, rows: Sequence[TrialRow]) -> str:

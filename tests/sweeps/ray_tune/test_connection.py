@@ -12,7 +12,6 @@ from minrl.core.errors import MachineError
 from minrl.sweeps.ray_tune import connection
 from minrl.sweeps.ray_tune.connection import _prepare_init_options, connect_to_ray
 from minrl.sweeps.storage.stopping import StopRequest
-from minrl.trainer.config.compose import compose
 
 ROOT = Path(__file__).parents[3]
 
@@ -45,7 +44,7 @@ def test_a_temporary_folder_that_is_too_deep_for_ray_s_sockets_is_named(
     monkeypatch.setattr(tempfile, "tempdir", str(deep))
     with (
         pytest.raises(MachineError, match=r"is too long for its sockets\. Set a shorter one, e\.g\. TMPDIR=/tmp"),
-        connect_to_ray(None, StopRequest(tmp_path, None), [compose([])], 1),
+        connect_to_ray(None, StopRequest(tmp_path, None)),
     ):
         pass
     assert not ray.is_initialized()

@@ -34,7 +34,7 @@ from minrl.sweeps.storage.stopping import StopRequest
 from minrl.sweeps.ray_tune.connection import connect_to_ray
 from minrl.core.processes import is_process_alive
 from pathlib import Path
-with connect_to_ray(None, StopRequest(Path("stop"), None), [], None):
+with connect_to_ray(None, StopRequest(Path("stop"), None)):
     started = psutil.Process().children(recursive=True)
     sockets = [each for process in (psutil.Process(), *started) for each in process.net_connections()]
     hosts = {each.laddr.ip.removeprefix("::ffff:") for each in sockets if each.status == "LISTEN"}
@@ -109,7 +109,7 @@ from minrl.core.processes import is_process_alive
 seen = []
 connection.list_exposed_addresses = lambda processes: seen.extend(processes) or ["0.0.0.0:6379"]
 try:
-    with connection.connect_to_ray(None, StopRequest(Path("stop"), None), [], None):
+    with connection.connect_to_ray(None, StopRequest(Path("stop"), None)):
         print("trials would run")
 except MachineError as error:
     print(error)

@@ -46,6 +46,7 @@ def test_all_suggested_settings_exist() -> None:
         ("optim.lr_warmup_steps", "multiply by trainer.updates_per_step"),
         ("optim.warmup_steps", r"'optim.warmup_updates'\?\)$"),
         ("max_steps", "divide by trainer.updates_per_step"),
+        ("model.vocab_size", "its sizes in its config.json"),
         ("algorithm.kl_coef", "kl_loss_coef for a KL loss, or algorithm.kl_reward_coef"),
     ],
 )

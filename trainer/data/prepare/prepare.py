@@ -11,7 +11,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from minrl.core.errors import ConfigError
+from minrl.core.errors import ConfigError, first_error_line
 from minrl.core.files import parse_user_path
 from minrl.core.notes import print_note_once
 from minrl.core.values import pluralize
@@ -285,7 +285,7 @@ def _make_token_counter(name: str) -> Callable[[PreparedProblem], int]:
     try:
         tokenizer = load_tokenizer(name)
     except (OSError, ValueError) as error:
-        raise ConfigError(f"--tokenizer {name}: {str(error).strip().splitlines()[0]}") from error
+        raise ConfigError(f"--tokenizer {name}: {first_error_line(error)}") from error
 
     def count_tokens(row: PreparedProblem) -> int:
         problem = Problem(row.id, row.prompt + DEFAULT_INSTRUCTION, "", "", "", row.system, turns=row.turns)

@@ -23,6 +23,7 @@ from typing import cast
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DivergedError, MachineError
+from minrl.core.file_sizes import measure_size
 from minrl.core.guessed_verdicts import has_guessed_verdicts
 from minrl.core.values import join_truncated
 from minrl.trainer.config import is_pretrained
@@ -90,7 +91,7 @@ def run_start_stage(job: RehearsalJob, events: RehearsalEventWriter) -> None:
         with events.check("stop with a checkpoint"):
             (job.folder / DIGEST_FILE).write_text(weights_digest(trial.components))
             statuses.close()
-            events.send_measurements(checkpoint_bytes=_folder_bytes(job.trial_path / "checkpoints"))
+            events.send_measurements(checkpoint_bytes=measure_size([job.trial_path / "checkpoints"]))
 
 
 def run_resume_stage(job: RehearsalJob, events: RehearsalEventWriter) -> None:
@@ -100,7 +101,7 @@ def run_resume_stage(job: RehearsalJob, events: RehearsalEventWriter) -> None:
     with closing(trial.statuses):
         with events.check("resume in a new process, take a step, save the model, evaluate it"):
             trial.run_until(job.config.trainer.steps)
-            events.send_measurements(policy_bytes=_folder_bytes(job.trial_path / "policy"))
+            events.send_measurements(policy_bytes=measure_size([job.trial_path / "policy"]))
             checksums = {"policy": trial.last_weights}
             if (job.trial_path / AVERAGED_POLICY_DIR).is_dir():
                 checksums[AVERAGED_POLICY_DIR] = checksum_engine_weights(trial.components.engine, job.config)
@@ -133,7 +134,7 @@ def run_resume_stage(job: RehearsalJob, events: RehearsalEventWriter) -> None:
         if has_custom_code(job.config):
             with events.check("custom code up to the last step, and a checkpoint there"):
                 edge_cases.run_remaining_steps()
-                events.send_measurements(checkpoint_bytes=_folder_bytes(edge_cases.save_last_checkpoint()))
+                events.send_measurements(checkpoint_bytes=measure_size([edge_cases.save_last_checkpoint()]))
         _report_gpu_memory(job, events)
 
 
@@ -301,10 +302,6 @@ def _report_first_step(job: RehearsalJob, events: RehearsalEventWriter, compilat
 def _report_gpu_memory(job: RehearsalJob, events: RehearsalEventWriter) -> None:
     if runs_on_gpu(job.config):
         events.send_measurements(gpu_memory_bytes=memory.measure_peak_memory(job.config)[keys.PERF_PEAK_MEMORY] * 2**30)
-
-
-def _folder_bytes(folder: Path) -> int:
-    return sum(file.stat().st_size for file in folder.rglob("*") if file.is_file())
 
 
 def _error_to_dict(error: BaseException) -> dict[str, object]:
