@@ -14,7 +14,7 @@ from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import options_to_kwargs, with_option_groups
 from minrl.cli.options import LocationOptions, make_out_option
 from minrl.cli.result_options import AsJson, RunSelectionFlags
-from minrl.cli.sources import LogImportOptions, SourcesArgument, build_runs_request
+from minrl.cli.sources import FoldedImportOptions, SourcesArgument, build_runs_request
 from minrl.core.commands import format_cli_command
 from minrl.core.terminal import open_console
 
@@ -75,7 +75,7 @@ def claims_command(
     details: Details = False,
     as_json: AsJson = False,
     location: LocationOptions,
-    reading: LogImportOptions,
+    reading: FoldedImportOptions,
 ) -> None:
     """Test claims about methods on your runs.
 

@@ -13,7 +13,7 @@ from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import options_to_kwargs, with_option_groups
 from minrl.cli.options import LocationOptions, make_out_option
 from minrl.cli.result_options import AsJson, AtOption, Metric, Png, RunSelectionFlags
-from minrl.cli.sources import LogImportOptions, SourcesArgument, build_runs_request
+from minrl.cli.sources import FoldedImportOptions, SourcesArgument, build_runs_request
 from minrl.core.files import parse_user_path
 
 
@@ -123,7 +123,7 @@ def compare_command(
     selection: RunSelectionFlags,
     output: OutputOptions,
     location: LocationOptions,
-    reading: LogImportOptions,
+    reading: FoldedImportOptions,
 ) -> None:
     """Compare variants, with the strongest statement that their runs allow.
 

@@ -10,7 +10,7 @@ import typer
 from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import with_option_groups
 from minrl.cli.options import LocationOptions
-from minrl.cli.sources import LogImportOptions, find_and_report_sources
+from minrl.cli.sources import FoldedImportOptions, find_and_report_sources
 
 DEFAULT_PORT = 8800
 
@@ -29,7 +29,7 @@ def dashboard_command(
     ] = None,
     *,
     location: LocationOptions,
-    reading: LogImportOptions,
+    reading: FoldedImportOptions,
 ) -> None:
     """Show sweeps in the browser, during and after training.
 

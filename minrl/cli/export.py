@@ -10,7 +10,7 @@ import typer
 from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import with_option_groups
 from minrl.cli.options import LocationOptions
-from minrl.cli.sources import LogImportOptions, find_and_report_sources
+from minrl.cli.sources import FoldedImportOptions, find_and_report_sources
 from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path
 
@@ -38,7 +38,7 @@ def export_command(
     force: Annotated[bool, typer.Option("--force", help="Replace the archive if it exists.")] = False,
     *,
     location: LocationOptions,
-    reading: LogImportOptions,
+    reading: FoldedImportOptions,
 ) -> None:
     """Write sweeps to one archive, to share or keep.
 

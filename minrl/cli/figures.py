@@ -16,7 +16,7 @@ from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import options_to_kwargs, with_option_groups
 from minrl.cli.options import LocationOptions, make_out_option
 from minrl.cli.result_options import AsJson, AtOption, MainResultOptions, Png
-from minrl.cli.sources import LogImportOptions, SourcesArgument, build_runs_request
+from minrl.cli.sources import FoldedImportOptions, SourcesArgument, build_runs_request
 from minrl.core.values import pluralize
 
 
@@ -61,7 +61,7 @@ def figures_command(
     options: FigureOptions,
     as_json: AsJson = False,
     location: LocationOptions,
-    reading: LogImportOptions,
+    reading: FoldedImportOptions,
 ) -> None:
     """Draw the result and the curves of a sweep as HTML, CSV and PNG.
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 import typer
-from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
+from typer.core import TyperArgument, TyperCommand, TyperGroup
 
 if TYPE_CHECKING:
     from rich.console import Console
@@ -25,32 +25,6 @@ class PlainHelpCommand(TyperCommand):
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         print_help(self, ctx)
-
-
-class ResultsHelpCommand(PlainHelpCommand):
-    """A command on results. Its help lists the options for other tools' logs only on request."""
-
-    def __init__(self, *arguments: Any, **options: Any) -> None:
-        super().__init__(*arguments, **options)
-        self.params.append(
-            TyperOption(
-                param_decls=[LOGS_HELP_FLAG],
-                is_flag=True,
-                is_eager=True,
-                expose_value=False,
-                callback=_print_full_help,
-                help="Also show the options for reading the logs of other tools.",
-            )
-        )
-
-    def format_help(self, ctx: Any, formatter: Any) -> None:
-        print_help(self, ctx, without=LOGS_HEADING)
-
-
-def _print_full_help(context: Any, _option: Any, is_requested: bool) -> None:
-    if is_requested:
-        print_help(context.command, context)
-        raise typer.Exit
 
 
 class PlainHelpGroup(TyperGroup):
@@ -74,10 +48,10 @@ def make_typer_app(group: type[PlainHelpGroup] = PlainHelpGroup, **options: Any)
     )
 
 
-def print_help(command: Any, context: Any, without: str | None = None) -> None:
+def print_help(command: Any, context: Any, shows_logs: bool = False) -> None:
     """Prints the summary, usage and examples, then the commands, arguments and options under their headings.
 
-    without: a heading to leave out.
+    shows_logs: also prints the options that a command with `LOGS_HELP_FLAG` shows only on request.
     """
     from minrl.core.terminal import open_console  # here, as packages are imported when a command runs
 
@@ -92,8 +66,9 @@ def print_help(command: Any, context: Any, without: str | None = None) -> None:
         console.print(f"\n{paragraph}", soft_wrap=True)
     sections: dict[str, list[tuple[str, str]]] = {}
     for heading, name, text in _list_help_entries(command, context):
-        if heading != without:
-            sections.setdefault(heading, []).append((name, text))
+        sections.setdefault(heading, []).append((name, text))
+    if not shows_logs and any(LOGS_HELP_FLAG in parameter.opts for parameter in command.params):
+        del sections[LOGS_HEADING]
     for heading, rows in sections.items():
         console.print(f"\n[bold]{heading}:[/]")
         _print_rows(console, rows)

@@ -10,7 +10,7 @@ import typer
 from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import with_option_groups
 from minrl.cli.options import LocationOptions, make_out_option
-from minrl.cli.sources import LogImportOptions, SourcesArgument, build_runs_request
+from minrl.cli.sources import FoldedImportOptions, SourcesArgument, build_runs_request
 
 
 @with_option_groups
@@ -19,7 +19,7 @@ def literature_command(
     out: Annotated[Path | None, make_out_option("Output folder; default: claims/ in the runs folder.")] = None,
     *,
     location: LocationOptions,
-    reading: LogImportOptions,
+    reading: FoldedImportOptions,
 ) -> None:
     """Compare claims of eleven papers with your runs, on one page.
 

@@ -21,7 +21,7 @@ from typing import Annotated, Any, NoReturn
 
 import typer
 
-from minrl.cli.help import HELP_FLAGS, PlainHelpCommand, PlainHelpGroup, ResultsHelpCommand, make_typer_app
+from minrl.cli.help import HELP_FLAGS, PlainHelpCommand, PlainHelpGroup, make_typer_app
 
 _START = "Start here"
 _RESULTS = "More on results"
@@ -73,7 +73,6 @@ SKINNY_COMMANDS = (
     "export",
     "dashboard",
 )
-_RESULT_COMMANDS = ("compare", "figures", "claims", "literature", "report", "export", "dashboard")
 # They read runs once, and end.
 _SHORT_LIVED_COMMANDS = ("figures", "compare", "claims", "literature", "report", "export", "status", "sync")
 _TRAINING_COMMANDS = ("init", "sweep", "tune", "work", "train", "reevaluate")  # they continue if their output fails
@@ -170,7 +169,7 @@ def _import_command(name: str) -> Any:
     if isinstance(command, typer.Typer):  # a group of commands
         return typer.main.get_command(command)
     single_command_app = make_typer_app()
-    single_command_app.command(name, cls=ResultsHelpCommand if name in _RESULT_COMMANDS else PlainHelpCommand)(command)
+    single_command_app.command(name, cls=PlainHelpCommand)(command)
     return typer.main.get_command(single_command_app)
 
 

@@ -11,7 +11,7 @@ from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import with_option_groups
 from minrl.cli.options import LocationOptions, make_out_option
 from minrl.cli.result_options import MainResultOptions
-from minrl.cli.sources import LogImportOptions, SourcesArgument, find_and_report_sources
+from minrl.cli.sources import FoldedImportOptions, SourcesArgument, find_and_report_sources
 from minrl.core.installation import require_full_install
 
 
@@ -25,7 +25,7 @@ def report_command(
     *,
     main_result: MainResultOptions,
     location: LocationOptions,
-    reading: LogImportOptions,
+    reading: FoldedImportOptions,
 ) -> None:
     """Write the dashboard of one or more sweeps as one HTML file.
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from minrl.cli.help import LOGS_HEADING
+from minrl.cli.help import LOGS_HEADING, LOGS_HELP_FLAG, print_help
 from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import options_to_kwargs
 from minrl.cli.options import LocationOptions
@@ -74,6 +74,27 @@ class LogImportOptions:
         return ReadOptions(
             **options_to_kwargs(self) | {"axes": tuple(self.axes or ()), "metrics": tuple(metrics or ())}
         )
+
+
+def _print_help_with_logs(context: typer.Context, is_requested: bool | None) -> None:
+    if is_requested:
+        print_help(context.command, context, shows_logs=True)
+        raise typer.Exit
+
+
+@dataclass(frozen=True)
+class FoldedImportOptions(LogImportOptions):
+    """The same options for commands that mostly read sweeps. Their help lists them only on request."""
+
+    help_logs: Annotated[
+        bool | None,
+        typer.Option(
+            LOGS_HELP_FLAG,
+            is_eager=True,
+            callback=_print_help_with_logs,
+            help="Also show the options for reading the logs of other tools.",
+        ),
+    ] = None
 
 
 def build_runs_request(

@@ -24,6 +24,7 @@ from minrl.trainer.evaluation.evaluated_model import EvaluatedModel
 from minrl.trainer.evaluation.metrics import ALL, EvaluationMetrics
 from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationResult, MetricsBySubset
 from minrl.trainer.evaluation.sampling import OnProgress, SamplingProgress
+from minrl.trainer.evaluation.settings import sets_response_length
 from minrl.trainer.models.prompts import extract_default_system_text, render_prompt_frame
 
 LOG_INTERVAL_S = 10.0  # in a log
@@ -90,6 +91,7 @@ def list_evaluation_warnings(plan: EvaluationPlan, result: EvaluationResult) -> 
             f"the models have different episode rules ({', '.join(differing)}): a difference may come from there. "
             "Settings such as evaluation.max_turns and task.tools apply to both, and so does --single-turn"
         )
+    is_limit_a_setting = sets_response_length(plan.asked.overrides)  # the option would contradict it
     for model, rules, lengths, metrics in zip(plan.subjects, plan.rules, plan.prompts, result.measures, strict=True):
         limit = plan.response_limit_for(rules)
         cut_off = metrics[ALL][ALL].cut_off
@@ -99,7 +101,8 @@ def list_evaluation_warnings(plan: EvaluationPlan, result: EvaluationResult) -> 
         if free_positions is not None and free_positions <= limit:
             advice = f"that is all that its {model.positions:,} positions leave, so a model that can hold more"
         else:
-            advice = f"write --max-response-length {min(4 * limit, free_positions or 4 * limit)}"
+            option = "rollout.max_response_length=" if is_limit_a_setting else "--max-response-length "
+            advice = f"write {option}{min(4 * limit, free_positions or 4 * limit)}"
         yield f"{cut_off:.0%} of the responses of {model.name} were cut off at {limit:,} tokens: {advice}"
 
 

@@ -346,7 +346,7 @@ def _choose_response_limit(
     positions = [model.positions for model in models]
     if request.max_response_length is not None or is_overridden:
         limit = request.max_response_length or config.rollout.max_response_length
-        reason = "as you said"
+        reason = "from rollout.max_response_length" if is_overridden else "as you said"
         if request.max_response_length == 0 or limit < 1:
             raise ConfigError("--max-response-length must be 1 or more: a response has at least one token")
     elif config.evaluation.max_response_length is not None:

@@ -132,7 +132,7 @@ def test_base_trains_once_and_reports_by_difficulty(minrl: Minrl, tmp_path: Path
     (folder,) = (report.parent for report in (tmp_path / "runs" / ".bases").glob("*/report.json"))
     assert "12 problems x 4 samples" in first.stdout
     assert first.stdout.splitlines()[-1].endswith(folder.name)
-    assert "warning" not in first.stderr
+    assert first.stderr.count("warning") == first.stderr.count("write rollout.max_response_length=") == 1
     written = (folder / "model.safetensors").stat().st_mtime_ns
     assert minrl("base", *of_a_base).returncode == 0
     assert (folder / "model.safetensors").stat().st_mtime_ns == written
