@@ -7,7 +7,7 @@ from pathlib import Path
 
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
-from minrl.trainer.config import needs_base_training
+from minrl.trainer.config import TrialConfig, needs_base_training
 from minrl.trainer.config.compose import compose, override_key
 from minrl.trainer.config.unused_settings import UNUSED_BY_BASE, warn_unused_overrides
 from minrl.trainer.evaluation.request import EvaluationRequest
@@ -32,11 +32,22 @@ def train_and_evaluate_base_model(overrides: Sequence[str], runs_dir: Path) -> P
 
     with hold_gpus("base", config.resources.gpus), open_base_training_display(open_console()) as on_step:
         folder = ensure_base_model(config, runs_dir / ".bases", on_step)
-    settings = [override for override in overrides if override_key(override).startswith(_EVALUATED_SETTINGS)]
-    settings.append(f"rollout.max_response_length={config.rollout.max_response_length}")
-    settings.append("rollout.backend=native")  # vLLM would not get the GPU memory that the training has used
+    settings = list_evaluation_settings(overrides, config)
     problems = None if config.model.path is None else PRETRAINED_PROBLEMS
     evaluate_and_report(
         EvaluationRequest(str(folder), settings, problems=problems, runs_dir=runs_dir, temperature=1.0, top_p=1.0)
     )
     return folder
+
+
+def list_evaluation_settings(overrides: Sequence[str], config: TrialConfig) -> list[str]:
+    """The overrides that also apply to the trained model, with the response length of its trials.
+
+    It samples without vLLM, which would not get the GPU memory that the training has used.
+    """
+    return [
+        *(override for override in overrides if override_key(override).startswith(_EVALUATED_SETTINGS)),
+        f"rollout.max_response_length={config.rollout.max_response_length}",
+        "rollout.backend=native",
+        "rollout.sleep=false",
+    ]
