@@ -12,7 +12,7 @@ from minrl.trainer.evaluation.settings import build_evaluation_config
 
 @pytest.mark.parametrize("scale", list_presets("scale"))
 def test_the_evaluation_has_valid_settings_at_every_scale(scale: str, capsys: pytest.CaptureFixture[str]) -> None:
-    overrides = [f"scale={scale}", "task=word_problems", "model.sft.steps=20", "model.base_seed=1"]
+    overrides = [f"scale={scale}", "task=word_problems", "model.base_seed=1"]
     trained = compose(overrides)
     evaluated = build_evaluation_config(list_evaluation_settings(overrides, trained), None, ())
     assert evaluated.task == trained.task

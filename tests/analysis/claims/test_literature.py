@@ -54,7 +54,7 @@ def test_both_pages_say_the_same(judged: Mapping[str, PaperVerdicts]) -> None:
                 f"**{format_verdict_label(statement.status, statement.claim)}** | {statement.explanation_text} |"
                 in markdown
             )
-    assert html.count("<code>minrl sweep no_ratio</code>") == 2, "two claims"
+    assert html.count("<code>minrl sweep no_ratio</code>") == 3, "two claims, and one of them where papers disagree"
     assert "`" not in html
 
 
