@@ -82,6 +82,10 @@ class ClaimCatalogue:
         )
         return replace(self, gain=gain, claims=tuple(claims), control=None)
 
+    def select_claims(self, ids: Collection[int]) -> ClaimCatalogue:
+        """The file with only these claims."""
+        return replace(self, claims=tuple(claim for claim in self.claims if claim.id in ids))
+
     def list_needed_variants(self, claim: Claim) -> list[str]:
         """The variants that a verdict on this claim needs, including those of the gain."""
         roles = (*claim.roles, *(self.gain.roles if self.gain else ()))

@@ -57,7 +57,6 @@ roles:
 # Tests use only runs at these values, if there are any, unless a test asks for other values.
 reference:
   rollout.n: 4
-  optim.lr_scale: 1.0
   model.architecture: qwen2
 
 # Claims are corrected for the number of claims in their question.

@@ -53,7 +53,9 @@ def build_sensitivity_tables(verdicts: Sequence[ClaimVerdict], catalogue: ClaimC
             continue
         values = list(dict.fromkeys(value for _, statuses in varying for value in statuses))
         reference_value = format_setting_value(catalogue.reference[axis]) if axis in catalogue.reference else None
-        used = reference_value if reference_value in values else "means"
+        used = "best values" if any(axis in verdict.tuned for verdict in verdicts) else "means"
+        if reference_value in values:
+            used = str(reference_value)
         header = ["claim", *(f"{axis.rsplit('.', 1)[-1]} = {value}" for value in values), "holds at"]
         rows = []
         for claim, statuses in varying:

@@ -39,6 +39,7 @@ class ClaimFinding:
     status: the verdict of this test alone, uncorrected. measured: None without pairs.
     width: the sources of the interval's width, if `with_width_breakdowns` was used and they are known.
     withheld: the finding with its numbers, if only the origin of its runs prevents a verdict.
+    best_axes: the axes on which each variant is at its best value.
     """
 
     request: ComparisonRequest
@@ -47,6 +48,7 @@ class ClaimFinding:
     measured: EstimatedTest | None = None
     width: WidthBreakdown | None = None
     withheld: ClaimFinding | None = None
+    best_axes: tuple[str, ...] = ()
 
     @property
     def n(self) -> int:
@@ -158,10 +160,10 @@ class _Result:
     """
 
     claim: Claim
-    status: ClaimStatus
+    status: ClaimStatus = ClaimStatus.not_tested
     findings: tuple[ClaimFinding, ...]
     beside: tuple[ClaimFinding, ...]
-    p: float
+    p: float = math.nan
     p_opposite: float = math.nan
     family: int = 1
     level: float = math.nan
@@ -176,7 +178,7 @@ class _TestedRuns:
 
     kinds: the models and tasks of the runs.
     diverged, stopped: for each role, the number of such runs and of all runs.
-    tuned: the settings that `minrl tune` has chosen for each variant.
+    tuned: the settings at which each variant has its best value, from `minrl tune` or from an axis.
     """
 
     sweeps: tuple[str, ...]
@@ -214,12 +216,12 @@ class _NextRuns:
     precise evaluation, if that takes less time. Both are only for files: readers get `outlook`.
     """
 
-    to_run: str
+    to_run: str = ""
     lines_to_add: tuple[str, ...] = ()
-    more_seeds: CommandSequence | None
+    more_seeds: CommandSequence | None = None
     unfinished: bool = False
     outlook: SeedOutlook | None = None
-    needed: tuple[int, int] | None
+    needed: tuple[int, int] | None = None
     needed_if_reevaluated: int | None = None
 
 

@@ -33,7 +33,7 @@ from minrl.analysis.compare.over_problems import ProblemIntervalEstimator
 from minrl.analysis.compare.request import ComparisonOptions, ComparisonRequest, HypothesisKind
 from minrl.analysis.compare.selection import RunSelection, check_comparable_settings, select_compared_runs
 from minrl.analysis.compare.subtract import compute_unit_differences, with_common_endpoint
-from minrl.analysis.compare.unit_differences import UnitDifferences
+from minrl.analysis.compare.unit_differences import UnitDifferences, average_side
 from minrl.analysis.measures.benchmarks import (
     BENCHMARK_MEAN,
     find_benchmark_metrics,
@@ -448,9 +448,11 @@ class Comparisons:
         values = compute_unit_differences(self.runs, selection, request, self.options)
         if differing and not self.options.accept:
             values = replace(values, conditions=(*values.conditions, make_settings_failure(differing)))
-        return request, self._allow_for_choice(request, values)
+        return request, self.allow_for_choice(selection, request, values)
 
-    def _allow_for_choice(self, request: ComparisonRequest, values: UnitDifferences) -> UnitDifferences:
+    def allow_for_choice(
+        self, selection: RunSelection, request: ComparisonRequest, values: UnitDifferences
+    ) -> UnitDifferences:
         """Adds the notes on best values, and the case in which neither side has had luck in their choice."""
         if self.best is None or not values.n:
             return values
@@ -460,10 +462,12 @@ class Comparisons:
             by_run = by_run.where(by_run > 0).map(np.log)
         choices, scores = self.best.by_variant, {str(run_id): score for run_id, score in by_run.items()}
         of, against = (
-            sum(choices[name].estimate_bias(scores) for name in side if name in choices) / len(side)
-            for side in (request.of, request.against)
+            average_side([choices[name].estimate_bias(scores) if name in choices else 0.0 for name in side], weights)
+            for side, weights in zip((selection.of, selection.against), request.side_weights, strict=True)
         )
-        cases = [make_shifted_case(values, against - of, Doubt.best_value)] if abs(against - of) > TIE_TOLERANCE else []
+        # The step at which two curves cross has no value for one side.
+        has_luck = abs(against - of) > TIE_TOLERANCE and request.measured.unit == request.of_one_run.unit
+        cases = [make_shifted_case(values, against - of, Doubt.best_value)] if has_luck else []
         untrained = (UNTRAINED_VARIANT, find_untrained_variant(self.runs))
         notes = list_best_value_notes(self.best, [name for name in self.runs.variants if name not in untrained])
         return replace(values, alternatives=(*values.alternatives, *cases), remarks=(*values.remarks, *notes))

@@ -66,7 +66,8 @@ def _find_evaluation_mismatch(runs: ComparedRuns) -> Condition | None:
     for name in sorted({name for changed in changes.values() for name in changed}):
         values = {run: settings.get(name, "as planned") for run, settings in in_effect.items()}
         if len({changed.get(name) for changed in changes.values()}) > 1 and len(set(values.values())) > 1:
-            by_side = ([values[run.removesuffix(UNTRAINED_SUFFIX)] for run in side] for side in runs.sides)
+            originals = ([run.removesuffix(UNTRAINED_SUFFIX) for run in side] for side in runs.sides)
+            by_side = ([values[run] for run in side if run in values] for side in originals)
             texts.append(f"{name} ({runs.format_by_side(*by_side)})")
     logged = read_logged_evaluations(runs.histories.runs)
     entries = (logged.get(run, {}).get(runs.evaluation or HEADLINE) for run in changes)

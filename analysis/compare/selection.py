@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, NamedTuple
 
@@ -29,7 +29,7 @@ from minrl.analysis.runs.comparability import (
 from minrl.analysis.runs.default_rewards import label_default_rewards
 from minrl.analysis.runs.frames import equals_setting_value, list_used_axis_values, mask_unused_axis
 from minrl.analysis.runs.replicates import BASE_SEED
-from minrl.analysis.runs.slices import trial_matches_settings
+from minrl.analysis.runs.slices import is_axis_rule, trial_matches_settings
 from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core import keys
 
@@ -71,12 +71,16 @@ RunIdsByPair = Mapping[PairKey, tuple[str, ...]]  # for each pair key, the ids o
 
 @dataclass(frozen=True)
 class RunSelection:
-    """All runs of the variants on both sides, and no others. planned: their trials that have not started."""
+    """All runs of the variants on both sides, and no others.
+
+    planned: their trials that have not started. fixed: the values of settings to which the runs are restricted.
+    """
 
     of: tuple[str, ...]
     against: tuple[str, ...]
     runs: tuple[SelectedRun, ...]
     planned: tuple[RunUsage, ...] = ()
+    fixed: Mapping[str, Any] = field(default_factory=dict, compare=False)
 
     @property
     def variants(self) -> tuple[str, ...]:
@@ -182,23 +186,24 @@ def select_compared_runs(
     at: Mapping[str, Any] | None = None,
     reference: Mapping[str, Any] | None = None,
 ) -> RunSelection:
-    """The runs of these variants at the values in `at`.
+    """The runs of these variants at the values in `at`. The values "best" and "mean" keep all runs.
 
     reference: preferred values of other settings. Each narrows the runs too, unless that leaves a variant no result.
     """
     key = RunSelection, tuple(of), tuple(against), repr(at or {}), repr(reference or {})
-    return pool.cached(key, lambda: _build_selection(pool, tuple(of), tuple(against), dict(at or {}), reference or {}))
+    return pool.cached(key, lambda: _build_selection(pool, tuple(of), tuple(against), at or {}, reference or {}))
 
 
 def _build_selection(
-    pool: Runs, of: tuple[str, ...], against: tuple[str, ...], fixed: dict[str, Any], reference: Mapping[str, Any]
+    pool: Runs, of: tuple[str, ...], against: tuple[str, ...], at: Mapping[str, Any], reference: Mapping[str, Any]
 ) -> RunSelection:
     by_variant = pool.cached(SelectedRun, lambda: _group_runs_by_variant(pool))
     selected = dict(sorted(row_and_run for name in {*of, *against} for row_and_run in by_variant.get(name, {}).items()))
+    fixed = {key: value for key, value in at.items() if not is_axis_rule(pool, key, value)}
     for key, value in fixed.items():
         selected = {row: run for row, run in selected.items() if _mask_runs_with_setting(pool, key, value)[row]}
     for key, value in reference.items():
-        if key in pool.runs and key not in fixed:
+        if key in pool.runs and key not in at:
             matching = {row: run for row, run in selected.items() if _mask_runs_with_setting(pool, key, value)[row]}
             if _list_finished_variants(matching.values()) == _list_finished_variants(selected.values()):
                 selected = matching
@@ -215,7 +220,7 @@ def _build_selection(
         for trial in pool.missing
         if (variant := trial["variant"]) in (*of, *against) and trial_matches_settings(trial, fixed, pool)
     )
-    return RunSelection(of, against, tuple(selected.values()), planned)
+    return RunSelection(of, against, tuple(selected.values()), planned, fixed)
 
 
 def _list_finished_variants(runs: Iterable[SelectedRun]) -> set[str]:

@@ -38,7 +38,7 @@ def select_by_settings(runs: Runs, values: Mapping[str, Any]) -> Runs:
         return runs
     require_recorded_settings(runs, values)
     table = runs.runs
-    if rules := {key: value for key, value in values.items() if _is_axis_rule(runs, key, value)}:
+    if rules := {key: value for key, value in values.items() if is_axis_rule(runs, key, value)}:
         others = {key: value for key, value in values.items() if key not in rules}
         return select_by_settings(replace(runs, axis_rules={**runs.axis_rules, **rules}), others)
     values = {key: resolve_setting_value(table[key], value) if key in table else value for key, value in values.items()}
@@ -56,7 +56,8 @@ def select_by_settings(runs: Runs, values: Mapping[str, Any]) -> Runs:
     )
 
 
-def _is_axis_rule(runs: Runs, key: str, value: Any) -> bool:
+def is_axis_rule(runs: Runs, key: str, value: Any) -> bool:
+    """Whether the value is "best" or "mean", and no value of this axis."""
     return key in runs.axes and value in (BEST, MEAN) and not equals_setting_value(runs.runs[key], value).any()
 
 

@@ -41,7 +41,6 @@ gain: {endpoint: steady_score, of: GRPO, control: shuffled rewards}
 
 reference:
   rollout.n: 4
-  optim.lr_scale: 1.0
 
 questions:
   positive_only: Is learning from correct samples alone enough?

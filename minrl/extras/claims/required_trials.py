@@ -13,7 +13,7 @@ from rich.console import Console
 
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue
 from minrl.analysis.claims.claims_file import find_claims_file, load_claims
-from minrl.analysis.claims.evaluate import select_runs_for_test
+from minrl.analysis.claims.findings import select_runs_for_test
 from minrl.analysis.claims.roles import assign_roles
 from minrl.analysis.compare.selection import format_axis_suffix
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs

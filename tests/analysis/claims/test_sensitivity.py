@@ -53,10 +53,11 @@ def test_a_verdict_shows_at_which_values_the_claim_holds(sources: list[Runs]) ->
     )
     claims = Claim(1, "Mine is better.", (better,)), Claim(2, "They are equal at the largest.", (at_one,))
     roles = {"mine": "mine", "grpo": "grpo"}
-    for reference, used in (({"optim.lr": 0.0003}, "0.0003"), ({}, "means")):
+    for reference, used in (({"optim.lr": 0.0003}, "0.0003"), ({}, "best values")):
         catalogue = ClaimCatalogue(roles, reference, {"": ""}, claims)
         first, second = evaluate_claims(sources, catalogue, by_value=True)
-        assert describe_verdict(first).endswith("It holds at 2 of 3 values of optim.lr.")
+        opening = "It" if reference else "If all variants share one value, it"
+        assert describe_verdict(first).endswith(f"{opening} holds at 2 of 3 values of optim.lr.")
         assert not second.by_value
         [table] = build_sensitivity_tables([first, second], catalogue)
         assert table.title == f"Verdicts that change with optim.lr (above: {used}):"

@@ -11,14 +11,21 @@ import pytest
 
 from benchmarks.best_values import estimate_lead, measure_verdict_rate, simulate_designs, simulate_side
 from minrl import open_study
+from minrl.analysis.claims.brief import list_claim_caveats
+from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue
+from minrl.analysis.claims.claims_file import CLAIMS_FILE, list_sweep_claims_files, load_claims
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.compare.best_values import extend_axis, find_best_cell
 from minrl.analysis.compare.brief import describe_result
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.curves import average_difference_curves, pair_runs_with_baseline, subtract_paired_curves
 from minrl.analysis.compare.estimator import Doubt, two_sided_p_value
 from minrl.analysis.compare.notes import NoteKind
+from minrl.analysis.compare.request import ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.figures.sensitivity import draw_setting_sensitivity
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.axis_rules import is_learning_rate
 from minrl.analysis.runs.frames import build_metric_table, build_run_table
 from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.stores import StoredRun
@@ -206,3 +213,44 @@ def test_a_variant_that_was_added_after_tune_is_not_called_tuned(planted: Plante
     assert describe_tuned_settings(runs).startswith("Tuned for mine, and not for rival")
     assert not list_tuned_settings([runs])
     assert "at the tuned values" in describe_result(Comparisons([runs]), "rival").answer
+
+
+def check_lead(runs, reference=None, of="scaled", against="grpo", **options):
+    """The verdict on the claim that `of` is above `against`."""
+    test = ComparisonRequest("score", (of,), (against,), HypothesisKind.superiority, Direction.greater, 0.01, **options)
+    claim = Claim(1, "It is better.", (test,), may_differ=("algorithm.*",))
+    catalogue = ClaimCatalogue({of: of, against: against}, reference or {}, {"": ""}, (claim,))
+    return evaluate_claims([runs], catalogue)[0]
+
+
+@pytest.mark.parametrize("at", [{}, {LR: 1}, {LR: "mean"}, {LR: "best"}, {ALPHA: 1}, {ALPHA: "best"}])
+def test_a_claim_has_the_difference_and_the_p_of_a_comparison(at):
+    cells = [
+        (name, values | {ALPHA: alpha}, noisy(scores.mean() + 0.02 * alpha * (name == "grpo"), 10 * index + alpha))
+        for index, (name, values, scores) in enumerate(shifted_curves([0.333, 1, 3, 9]))
+        for alpha in (1, 2)
+    ]
+    runs = make_runs(cells)
+    [finding] = check_lead(runs, at=at).findings
+    difference = Comparisons([runs], at=at).difference("scaled", "grpo", "score")
+    assert (finding.effect, *finding.interval) == pytest.approx((difference.effect, difference.low, difference.high))
+    assert finding.p_two_sided == pytest.approx(difference.p)
+    assert finding.pairs.notes == difference.notes
+
+
+def test_a_scaled_step_supports_a_claim_only_at_a_shared_rate():
+    runs = make_runs(shifted_curves([0.333, 1, 3]))
+    verdict = check_lead(runs)
+    assert verdict.status is not ClaimStatus.supported
+    assert abs(verdict.deciding.effect) < 0.01
+    assert verdict.tuned == (LR,)
+    assert "best lr_scale by late held-out accuracy: 3 for grpo; 1 for scaled" in " ".join(
+        list_claim_caveats([verdict])
+    )
+    assert check_lead(runs, {LR: 1}).status is ClaimStatus.supported
+    assert check_lead(runs, of="grpo", against="base").deciding.effect == pytest.approx(0.4, abs=0.01)
+
+
+def test_built_in_claims_name_no_learning_rate():
+    for file in (CLAIMS_FILE, *list_sweep_claims_files().values()):
+        assert not any(map(is_learning_rate, load_claims(file).reference))
