@@ -88,6 +88,12 @@ TESTS = {  # module: files of its tests, the nearest first
     "analysis/statistics/means.py": [f"{STATISTICS}means.py", f"{CLAIMS}decision.py", f"{CLAIMS}evaluate.py"],
     "analysis/statistics/power.py": [f"{STATISTICS}power.py"],
     "analysis/claims/decision.py": [f"{CLAIMS}decision.py", f"{CLAIMS}evaluate.py"],
+    "analysis/claims/findings.py": [
+        f"{CLAIMS}evaluate.py",
+        f"{CLAIMS}gain.py",
+        f"{CLAIMS}movement.py",
+        "tests/analysis/compare/test_best_values.py",
+    ],
     "analysis/claims/evaluate.py": [
         f"{CLAIMS}evaluate.py",
         f"{CLAIMS}sensitivity.py",
