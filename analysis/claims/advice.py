@@ -23,7 +23,7 @@ from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.cost import SeedCost, estimate_seed_cost, find_reevaluation_options
 from minrl.analysis.measures.endpoints import WINDOW_SHARE, early_mean
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs, has_custom_trainer, is_imported
+from minrl.analysis.runs import Runs, has_custom_trainer
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, BUILT_IN_ARCHIVES_DIR
 from minrl.analysis.runs.completeness import RunState, get_trial_states
 from minrl.analysis.runs.method_settings import format_variant_line
@@ -81,7 +81,7 @@ class CommandAdvisor:
         for label in (label for values in pairs for label in values.absent):
             if (spelling := spellings.get(label.casefold(), label)) != label and label not in spellings.values():
                 return f"the same command with {spelling} in place of {label} in the claims"
-        if any(map(is_imported, self._sources)):
+        if not all(source.are_trials for source in self._sources):
             if any(values.absent for values in pairs):
                 return "the missing variants in your trainer"
             return "the evaluation that it needs, or make one of your metrics its endpoint"
@@ -109,7 +109,7 @@ class CommandAdvisor:
 
     def list_lines_to_add(self, pairs: Sequence[UnitDifferences]) -> tuple[str, ...]:
         """The lines of a sweep file for the methods that these tests lack. Other trainers have no such lines."""
-        if any(is_imported(source) or has_custom_trainer(source) for source in self._sources):
+        if not all(source.use_minrl_trainer for source in self._sources):
             return ()
         absent = dict.fromkeys(label for values in pairs for label in values.absent)
         return tuple(format_variant_line(label) for label in absent if label in self._catalogue.absent_methods)
@@ -212,7 +212,7 @@ class CommandAdvisor:
         """
         labels = self._list_claim_variants(verdict.claim)
         sources = [source for source in self._sources if labels.intersection(source.variants)]
-        if len(sources) != 1 or verdict.needs_new_bases or is_imported(sources[0]) or sources[0].plan is None:
+        if len(sources) != 1 or verdict.needs_new_bases or not sources[0].are_trials or sources[0].plan is None:
             return None
         return sources[0]
 

@@ -8,7 +8,7 @@ from typing import Any
 from minrl.analysis.compare.best_values import BestValues, extend_axis, is_at_edge
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.run_usage import join_with_conjunction
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.core.values import format_axis_values, format_scalar, join_truncated
 
 _MAX_NAMED = 6  # variants, or groups of them with the same values
@@ -62,7 +62,7 @@ def advise_wider_axes(best: BestValues, runs: Runs) -> str | None:
 
     A shared axis grows for all of its variants, so that each keeps equally many values.
     """
-    planned = (runs.plan or {}).get("axes", {})
+    planned, has_file = (runs.plan or {}).get("axes", {}), "axes" in (runs.plan or {})
     lines = []
     for axis in best.axes:
         by_place: dict[str, list[str]] = {}
@@ -75,8 +75,8 @@ def advise_wider_axes(best: BestValues, runs: Runs) -> str | None:
             wider = extend_axis(axis, tried, [choice.values[axis] for choice in choices])
             if added := [format_scalar(value) for value in wider if value not in tried]:
                 line = f"under {place}, write {axis}: [{', '.join(map(format_scalar, wider))}]"
-                lines.append(f"also train at {axis} = {' and '.join(added)}" if is_imported(runs) else line)
+                lines.append(line if has_file else f"also train at {axis} = {' and '.join(added)}")
     if not lines:
         return None
-    introduction = "" if is_imported(runs) else "extend the axis and run the sweep again: "
+    introduction = "extend the axis and run the sweep again: " if has_file else ""
     return f"{introduction}{'; '.join(lines)}."

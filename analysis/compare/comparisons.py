@@ -71,12 +71,12 @@ from minrl.analysis.measures.headlines import (
 )
 from minrl.analysis.measures.histories import RunHistories, complete_metric_key
 from minrl.analysis.measures.lookup import resolve_metric_name
-from minrl.analysis.measures.metric_aliases import METRIC_ALIASES, is_logged, map_imported_metric_names
+from minrl.analysis.measures.metric_aliases import METRIC_ALIASES, is_logged
 from minrl.analysis.measures.number_format import TINY_SCALE, compute_display_scale
 from minrl.analysis.measures.outcomes import label_end_metric
 from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs, is_imported, slices
+from minrl.analysis.runs import Runs, slices
 from minrl.analysis.runs.axis_rules import list_best_axes, list_tunable_axes
 from minrl.analysis.runs.comparability import list_varied_settings
 from minrl.analysis.runs.in_progress import select_finished_results
@@ -109,7 +109,7 @@ def compare_variants(
 
     A side with several variants is their mean in each seed (a contrast).
 
-    For imported runs without a held-out accuracy of minrl's, the default endpoint is their headline.
+    For other trainers' runs without a held-out accuracy of minrl's, the default endpoint is their headline.
 
     at: keeps only runs at these values of the axes. Without it, a unit with runs at several values counts once, with
     the mean of its differences. Along a learning rate, each variant is at its best value instead.
@@ -125,7 +125,7 @@ def compare_variants(
     runs = comparisons.runs
     if (
         endpoint in END_SCORE_ALIASES
-        and is_imported(runs)
+        and not runs.use_minrl_trainer
         and not is_logged(END_SCORE, runs.logged)
         and len(headline_names := choose_headline_endpoints(runs)) == 1
     ):
@@ -183,7 +183,7 @@ class Comparisons:
         self.unpaired = unpaired
         self.budget = self._require_logged_budget(budget)
         self.looks = get_planned_looks(sources)
-        self.names = map_imported_metric_names(sources)
+        self.names = runs.declared.names
         self._varied_settings = list_varied_settings(sources)
         self._widths = WidthAnalyzer(sources)
         self._resolved_names: dict[str, str] = {}
@@ -331,7 +331,7 @@ class Comparisons:
         variants share a better evaluation, the name is returned unchanged, and `try_compare` chooses for each pair.
         """
         if name not in self._resolved_names:
-            self._resolved_names[name] = resolve_metric_name(name, self.runs, self.names)
+            self._resolved_names[name] = resolve_metric_name(name, self.runs)
         typed = name
         name = self._resolved_names[typed]
         if name in self._benchmarks[1].values() and typed.lower() != name.lower():  # a benchmark by its name
@@ -381,7 +381,7 @@ class Comparisons:
         if name := next((name for name, key in self.benchmarks.items() if key == endpoint), None):
             definition = definition.with_description(*label_end_metric(endpoint, name))
         is_final_score = runs.has_one_step or (
-            is_imported(runs) and complete_metric_key(definition.key, runs.logged) in runs.logged_once
+            not runs.are_trials and complete_metric_key(definition.key, runs.logged) in runs.logged_once
         )
         if is_final_score and definition.curve_words != definition.label:  # it has no early and late steps
             return definition.with_description("", definition.subject)

@@ -15,7 +15,7 @@ from enum import StrEnum
 import numpy as np
 
 from minrl.analysis.compare.compared_runs import ComparedRuns
-from minrl.analysis.compare.provenance import Provenance, list_guessed_axes, read_provenance
+from minrl.analysis.compare.provenance import Provenance, read_provenance
 from minrl.analysis.measures.evaluation_settings import is_model_setting, is_training_length
 from minrl.analysis.measures.headlines import infer_better_direction
 from minrl.analysis.measures.histories import STEP_TOLERANCE
@@ -172,7 +172,7 @@ def check_one_value_per_run(runs: ComparedRuns) -> Condition:
 
 def _find_repeated_or_odd_values(runs: ComparedRuns) -> Iterator[Condition]:
     pool = runs.histories.runs
-    for axis in list_guessed_axes(pool):
+    for axis in pool.declared.guessed_axes:
         if axis in pool.axes:
             table = pool.runs[pool.runs["run_id"].isin([*runs.sides[0], *runs.sides[1]])]
             if values := list(map(format_setting_value, find_averaged_axes(replace(pool, runs=table)).get(axis, ()))):

@@ -31,9 +31,8 @@ from minrl.analysis.measures.budget import describe_budget
 from minrl.analysis.measures.end_scores import END_SCORE, STEADY_SCORE
 from minrl.analysis.measures.endpoints import AFTER, ENDPOINTS, LATE
 from minrl.analysis.measures.metric_aliases import is_logged
-from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import SettingDifference
 from minrl.analysis.runs.settings import AblationPair, explain_no_ablation_pair, list_ablation_pairs
 from minrl.analysis.runs.untrained import has_untrained
@@ -108,8 +107,8 @@ def has_detail_view(comparisons: Comparisons) -> bool:
 
 
 def has_standard_endpoints(runs: Runs) -> bool:
-    """Whether `TABLE_ROWS` suit these runs. They need one main result. Imported runs need seeds and steps."""
-    if is_imported(runs) and (runs.has_one_step or has_single_runs(runs)):
+    """Whether `TABLE_ROWS` suit these runs. They need steps, and one main result."""
+    if runs.has_one_step:
         return False
     return len(headlines.choose_primary_endpoints(runs)) == 1 and any(
         is_logged(name, runs.logged) for name in TABLE_ROWS

@@ -72,8 +72,7 @@ def account_for_runs(compared: ComparedSides, used: set[str]) -> tuple[RunUsage,
     complete = {run for run, ending in ends.items() if ending.status is CompletionStatus.complete}
     paired = {run for row in selection.pairs.values() if set(row) <= complete for run in row}
     lengths = dict(zip(histories.run_ids, histories.length.tolist(), strict=True))
-    is_external = histories.is_custom.to_numpy() | histories.is_imported.to_numpy()
-    external_ids = {run for run, flag in zip(histories.run_ids, is_external, strict=True) if flag}
+    is_planned = dict(zip(histories.run_ids, histories.uses_minrl_trainer.tolist(), strict=True))
     accounts = []
     for run, variant, cell, pair_key, *_ in selection.runs:
         status, step, _, gaps = ends[run]
@@ -97,7 +96,7 @@ def account_for_runs(compared: ComparedSides, used: set[str]) -> tuple[RunUsage,
             gaps=gaps,
             thin=run in sparse_ids,
             length=lengths[run],
-            is_planned=run not in external_ids,
+            is_planned=is_planned[run],
             collapse=collapses.get(run),
             reported=provenances[run].reported if run in provenances else "",
         )
@@ -353,7 +352,7 @@ def _advise_more_evaluations(compared: ComparedSides, end_steps: Mapping[str, fl
     variants = sorted({variant_by_run[run] for run in end_steps})
     if every > MAX_EVALUATION_GAP * step:
         remedy = "train the cheaper variant for more steps"
-    elif compared.histories.is_imported.any() or compared.histories.is_custom.any():
+    elif not compared.histories.uses_minrl_trainer.all():
         frequency = "after every step" if every == 1 else f"at least every {every} steps"
         remedy = f"evaluate {' and '.join(variants)} {frequency}"
     else:  # the setting alone would keep the finished trials as they are

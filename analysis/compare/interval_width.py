@@ -16,7 +16,7 @@ from minrl.analysis.measures.evaluations import (
     RecordedEvaluations,
     compute_problem_differences,
 )
-from minrl.analysis.runs import Runs, has_custom_trainer, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
 from minrl.analysis.runs.evaluations import list_evaluation_names
 from minrl.analysis.statistics.means import InferenceScope, choose_inference_scope
@@ -144,10 +144,7 @@ class WidthAnalyzer:
     def _describe_remedy(self, variants: Collection[str]) -> str:
         """The commands, or only the number of responses if minrl does not have the trained models."""
         sources = [source for source in self._sources if set(source.runs["variant"]) & set(variants)]
-        if any(
-            source.source.endswith(ARCHIVE_SUFFIX) or is_imported(source) or has_custom_trainer(source)
-            for source in sources
-        ):
+        if any(source.source.endswith(ARCHIVE_SUFFIX) or not source.use_minrl_trainer for source in sources):
             return f"{REEVALUATION_K} responses to each problem"
         name = f"k-{REEVALUATION_K}"
         if sources and all(name in list_evaluation_names(source) for source in sources):

@@ -17,7 +17,7 @@ from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.ranking import AdjustedDifference
 from minrl.analysis.compare.run_usage import RunUsage
 from minrl.analysis.measures.collapses import CollapseDetector, PeakToEndDrop
-from minrl.analysis.runs import drafts, find_seedless_run_ids, get_import_metadata
+from minrl.analysis.runs import drafts
 from minrl.analysis.statistics.score_drops import collapse_rate_upper_bound
 
 FORMAT, VERSION = "minrl-compare", 1
@@ -92,7 +92,7 @@ def build_comparison_document(
         "comparisons": list(entries),
         "draft": drafts.list_open_questions([comparisons.runs]),
         "choices": drafts.list_import_choices(comparisons.sources),
-        "study_files": list(get_import_metadata(comparisons.runs).get("study_files", ())),
+        "study_files": list(comparisons.runs.declared.study_files),
     }
 
 
@@ -108,7 +108,7 @@ def _name_difference_verdict(ranked: AdjustedDifference) -> str:
 def difference_to_json(comparisons: Comparisons, difference: PairedDifference) -> JsonRecord:
     problems = difference.over_problems
     without_collapsed = difference.without_collapsed
-    seedless_ids = find_seedless_run_ids(comparisons.runs)
+    seedless_ids = comparisons.runs.seedless_ids
     ids = [run.run_id for run in difference.accounts if run.run_id]
     falls = CollapseDetector(comparisons.histories.select_runs(ids)).falls if ids else {}
     runs = [_run_to_json(run, falls.get(str(run.run_id)), run.run_id in seedless_ids) for run in difference.accounts]

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 import pandas as pd
 
 from minrl.analysis.measures.evaluation_settings import may_affect_score
 from minrl.analysis.measures.held_out_names import find_held_out_set
-from minrl.analysis.runs import Runs, get_import_metadata, has_custom_trainer, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import format_setting_column
 from minrl.analysis.runs.evaluations import read_logged_evaluations
 from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS
@@ -72,14 +72,13 @@ def read_provenance(pool: Runs) -> Mapping[str, Provenance]:
 
 
 def _read_source_provenance(source: Runs) -> dict[str, Provenance]:
-    plan = get_import_metadata(source)
-    uses_minrl_trainer = not is_imported(source) and not has_custom_trainer(source)
+    declared, uses_minrl_trainer = source.declared, source.use_minrl_trainer
     names = [
         name
         for name in source.runs.columns
-        if (_may_change_scores(name) if uses_minrl_trainer else _is_imported_eval_setting(name))
+        if (_may_change_scores(name) if uses_minrl_trainer else _describes_evaluation(name))
     ]
-    logged_as = {minrl_name: original for original, minrl_name in plan.get("names", {}).items()}
+    logged_as = {minrl_name: original for original, minrl_name in declared.names.items()}
     columns = [format_setting_column(name, source.read_column(name)) for name in names]
     evaluations = read_logged_evaluations(source)
     by_run = {}
@@ -89,14 +88,14 @@ def _read_source_provenance(source: Runs) -> dict[str, Provenance]:
         }
         for evaluation, logged in evaluations[run].items():
             settings |= _parse_evaluation_settings(logged.settings, _get_evaluation_prefix(evaluation))
-        flags = plan.get("reported", {}).get(run, ""), run in plan.get("averaged", ())
         by_run[run] = Provenance(
-            {**settings, **plan.get("settings", {}), **plan.get("evaluations", {}).get(run, {})},
-            not is_imported(source),
-            logged_as,
-            *flags,
-            only_benchmark=plan.get("only_benchmark", ""),
-            had_training_logs=plan.get("had_training_logs", False),
+            settings={**settings, **declared.settings, **declared.evaluations.get(run, {})},
+            is_planned=source.are_trials,
+            logged_as=logged_as,
+            reported=declared.reported.get(run, ""),
+            is_averaged=run in declared.averaged,
+            only_benchmark=declared.only_benchmark,
+            had_training_logs=declared.had_training_logs,
         )
     return by_run
 
@@ -119,7 +118,7 @@ def _may_change_scores(name: str) -> bool:
     return name.startswith(_SECTIONS) and classify_setting(name) is not SettingRole.none
 
 
-def _is_imported_eval_setting(name: str) -> bool:
+def _describes_evaluation(name: str) -> bool:
     """Whether another tool's setting describes the evaluation. Settings that minrl adds when pooling do not count."""
     return (
         name not in NON_CONFIG_COLUMNS
@@ -128,21 +127,13 @@ def _is_imported_eval_setting(name: str) -> bool:
     )
 
 
-def list_guessed_axes(pool: Runs) -> Collection[str]:
-    """The axes that the import has added to tell rows apart. Nothing shows that such rows are different runs."""
-    return {
-        axis for source in pool.pooled_from or (pool,) for axis in get_import_metadata(source).get("guessed_axes", ())
-    }
-
-
 def read_problem_set_hashes(pool: Runs, key: str) -> Mapping[str, Mapping[int, str]]:
-    """For imported runs, the problems behind a metric by run_id and step, as ``200:3f2a9c1d``: number and hash."""
+    """The recorded problems behind a metric by run_id and step, as ``200:3f2a9c1d``: number and hash."""
 
     def read() -> dict[str, dict[int, str]]:
         by_run = {
             run: {int(step): name for name, steps in by_key[key].items() for step in steps}
-            for source in pool.pooled_from or (pool,)
-            for run, by_key in get_import_metadata(source).get("problem_sets", {}).items()
+            for run, by_key in pool.declared.problem_sets.items()
             if key in by_key
         }
         for (run, step), ids in _read_logged_problem_ids(pool, key).items():
@@ -151,7 +142,7 @@ def read_problem_set_hashes(pool: Runs, key: str) -> Mapping[str, Mapping[int, s
             by_run.setdefault(run, {})[step] = f"{len(unique)}:{digest}"
         return by_run
 
-    return pool.cached((read_problem_set_hashes, key), read) if is_imported(pool) else {}
+    return pool.cached((read_problem_set_hashes, key), read)
 
 
 def read_hashed_problem_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], frozenset[str]]:
@@ -162,13 +153,12 @@ def read_hashed_problem_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], fr
 
     def read() -> dict[tuple[str, int], frozenset[str]]:
         sets = read_problem_set_hashes(pool, key)
-        plans = map(get_import_metadata, pool.pooled_from or (pool,))
-        by_name = {name: frozenset(ids) for plan in plans for name, ids in plan.get("problem_ids", {}).items()}
+        by_name = {name: frozenset(ids) for name, ids in pool.declared.problem_ids.items()}
         logged = {sets[run][step]: ids for (run, step), ids in _read_logged_problem_ids(pool, key).items()}
         by_name |= {name: frozenset(map(_hash_text, ids)) for name, ids in logged.items()}
         return {(run, step): by_name[name] for run in sets for step, name in sets[run].items() if name in by_name}
 
-    return pool.cached((read_hashed_problem_ids, key), read) if is_imported(pool) else {}
+    return pool.cached((read_hashed_problem_ids, key), read)
 
 
 def _hash_text(text: str) -> str:

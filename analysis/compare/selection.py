@@ -19,7 +19,7 @@ import pandas as pd
 
 from minrl.analysis.compare.run_usage import RunUsage
 from minrl.analysis.measures.statuses import CompletionStatus, name_planned_cell
-from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs, find_seedless_run_ids, is_imported
+from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.runs.comparability import (
     SettingDifference,
     check_comparable,
@@ -235,7 +235,7 @@ def list_pairing_axes(pool: Runs) -> list[str]:
 
 def _group_runs_by_variant(pool: Runs) -> dict[str, dict[int, SelectedRun]]:
     """The runs of each variant, by their row in the run table."""
-    table, seedless_ids = pool.runs, find_seedless_run_ids(pool)
+    table, seedless_ids = pool.runs, pool.seedless_ids
     bases = table[BASE_SEED].fillna(0) if BASE_SEED in table else [0] * len(table)
     names = list_pairing_axes(pool)
     columns = [table[name].tolist() for name in ("run_id", "variant", "point", "state", "seed")]
@@ -273,7 +273,7 @@ def check_comparable_settings(
     variants = sorted({run.variant for run in trained})
     axes = (*pool.axes, *(f"{axis}.*" for axis in pool.axes if _holds_several_settings(pool, axis)))
     groups = [([variant], axes) for variant in variants]
-    if not is_imported(pool):  # the import has already warned about the settings of another trainer
+    if pool.are_trials:  # the import has already warned about the settings of another trainer
         groups.append((variants, (*axes, *may_differ)))
     differing = []
     for members, allowed in groups:

@@ -42,7 +42,7 @@ from minrl.analysis.measures.metric_aliases import find_metrics_named_like
 from minrl.analysis.measures.pair_endpoints import PairEndpoint
 from minrl.analysis.measures.shared_steps import RunMeasurement
 from minrl.analysis.measures.statuses import CompletionStatus
-from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs, get_import_metadata
+from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.statistics.rounding import are_tied_before_rounding, find_tie_resolution
 from minrl.analysis.statistics.unpaired import is_confounded_by_base
 
@@ -64,11 +64,7 @@ def compute_unit_differences(
     pool: Runs, selection: RunSelection, request: ComparisonRequest, options: ComparisonOptions
 ) -> UnitDifferences:
     """`of` minus `against`, in pairs or as two samples. Runs that are not selected have no influence on it."""
-    if (
-        request.custom_endpoint is None
-        and get_import_metadata(pool).get("stated")
-        and isinstance(request.measured, Endpoint)
-    ):
+    if request.custom_endpoint is None and pool.declared.stated and isinstance(request.measured, Endpoint):
         request = replace(
             request, custom_endpoint=with_declared_unit(get_endpoint(request.endpoint, request.measure), pool)
         )
@@ -198,7 +194,7 @@ def _has_doubtful_copies(compared: ComparedSides, measured: Mapping[str, RunMeas
         for run, measurement in measured.items()
         if run.endswith(UNTRAINED_SUFFIX) and run in provenances
     }
-    return not compared.options.trusts_names and len(copies) == 1 and bool(compared.histories.is_imported.all())
+    return not compared.options.trusts_names and len(copies) == 1 and bool(compared.histories.is_unplanned.all())
 
 
 def _make_unpartnered_case(compared: ComparedSides, pairs: UnitSample, used: set[str]) -> Iterator[SensitivityCase]:

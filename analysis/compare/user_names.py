@@ -8,9 +8,9 @@ from dataclasses import replace
 from typing import Any
 
 from minrl.analysis.compare.comparisons import Comparisons, Side
-from minrl.analysis.measures.metric_aliases import is_logged, map_imported_metric_names, resolve_endpoint_alias
+from minrl.analysis.measures.metric_aliases import is_logged, resolve_endpoint_alias
 from minrl.analysis.measures.variant_names import resolve_variant_name
-from minrl.analysis.runs import Runs, is_imported, slices
+from minrl.analysis.runs import Runs, slices
 from minrl.analysis.runs.axis_labels import any_name_has_axis_value, find_label, label_by_axes
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.core.errors import ConfigError, did_you_mean
@@ -26,7 +26,7 @@ def find_variant(sources: Sequence[Runs], name: str) -> str:
     """
     if any(runs.labelled_axes for runs in sources):
         return find_label(name, {variant for runs in sources for variant in runs.variants})
-    if not any(map(is_imported, sources)):
+    if all(runs.are_trials for runs in sources):
         return name
     match = resolve_variant_name(name, {str(variant) for runs in sources for variant in runs.runs["variant"].unique()})
     return name if name == UNTRAINED_VARIANT and any(_has_step_0(runs, but=match) for runs in sources) else match
@@ -64,7 +64,7 @@ def find_metric(runs: Runs, name: str) -> str:
     """The key of the metric that a user means by minrl's name, another tool's, or a common word; or else `name`."""
     if name in runs.logged:
         return name
-    names = map_imported_metric_names([runs])
+    names = runs.declared.names
     if names.get(name) in runs.logged:
         return names[name]
     endpoint = resolve_endpoint_alias(name, runs.logged, names)

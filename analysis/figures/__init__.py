@@ -45,7 +45,7 @@ from minrl.analysis.figures.spread import draw_seed_spread, seed_spread_skip_rea
 from minrl.analysis.figures.updates import draw_saved_explanation, updates_skip_reason
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.core import keys
 from minrl.core.guessed_verdicts import GUESSED_KEYS
 from minrl.core.terminal import with_progress_bar
@@ -148,7 +148,7 @@ def is_figure_applicable(name: str, runs: Runs) -> bool:
         return False
     if name == "updates":
         return updates_skip_reason(runs) is None
-    if not is_imported(runs):
+    if runs.use_minrl_trainer:
         return name != "scores"
     if name in ("result", "scores", "sensitivity", "difficulty"):
         return SUMMARIES[name].skip_reason(runs) is None

@@ -7,7 +7,7 @@ from minrl.analysis.measures.curves import BAND_LABEL, BAND_LABEL_OVER_BASES
 from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.statuses import describe_incomplete_cells
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges, has_base_model_per_seed, list_base_seeds
 from minrl.analysis.runs.setups import describe_run_setup
@@ -27,8 +27,8 @@ def build_caption(runs: Runs, *notes: str, band: bool = True, paired: bool = Fal
     """
     table = runs.runs
     scales = " and ".join(sorted(set(table["scale"].dropna()))) or "not recorded"
-    # minrl does not know the scale of a custom trainer.
-    settings = [] if "program.command" in table or is_imported(runs) else [f"scale {scales}"]
+    # minrl does not know the scale of another trainer.
+    settings = [f"scale {scales}"] if runs.use_minrl_trainer else []
     settings += [f"{name} = {format_setting_value(value)}" for name, value in runs.held.items()]
     sweep = _format_sweep_names(runs)
     if settings:
@@ -45,27 +45,20 @@ def build_caption(runs: Runs, *notes: str, band: bool = True, paired: bool = Fal
     return ". ".join(filter(None, sentences)) + "."
 
 
-def is_single_run_import(runs: Runs) -> bool:
-    """Whether these are imported runs, one for each variant. Texts about them must not mention seeds or means."""
-    return is_imported(runs) and has_single_runs(runs)
-
-
 def _format_sweep_names(runs: Runs) -> str:
     names = runs.sweep.split(" + ")
-    singular, plural = ("Study", "Studies") if is_imported(runs) else ("Sweep", "Sweeps")
+    singular, plural = ("Sweep", "Sweeps") if runs.are_trials else ("Study", "Studies")
     return f"{singular} {names[0]}" if len(names) == 1 else f"{plural} {', '.join(names[:-1])} and {names[-1]}"
 
 
 def _describe_seeds(runs: Runs, band: bool, paired: bool) -> str:
-    if is_single_run_import(runs):
-        return ""
+    if has_single_runs(runs):
+        return "Single runs, without repeats"
     if len(list_base_seeds(runs)) > 1:
         return _describe_bases_and_seeds(runs, band, paired)
     seeds_by_cell = {tuple(sorted(group)) for _, group in runs.runs.groupby("point")["seed"]}
     common_seeds = set.intersection(*map(set, seeds_by_cell))
     all_seeds = sorted(set(runs.runs["seed"]))
-    if len(all_seeds) == 1:
-        return f"One seed ({all_seeds[0]})"
     text = f"{'Seeds' if paired else 'Mean over seeds'} {format_seed_ranges(all_seeds)}" + (
         f", {BAND_LABEL}" if band else ""
     )
@@ -112,6 +105,6 @@ def _describe_incomplete_runs(runs: Runs) -> list[str]:
 def _describe_commits(runs: Runs) -> str:
     commits = sorted(set(runs.runs["git_commit"].dropna().str[:7]))
     if not commits:
-        return "" if is_imported(runs) else "Commit not recorded"
+        return "Commit not recorded" if runs.use_minrl_trainer else ""
     dirty = " (dirty)" if runs.runs["git_dirty"].any() else ""
     return ("Commit " if len(commits) == 1 else "Commits ") + ", ".join(commits) + dirty

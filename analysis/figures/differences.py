@@ -30,7 +30,7 @@ from minrl.analysis.figures.canvas import (
     make_subplot_grid,
     set_axis_defaults,
 )
-from minrl.analysis.figures.caption import build_caption, is_single_run_import
+from minrl.analysis.figures.caption import build_caption
 from minrl.analysis.figures.findings import describe_baseline_differences, get_legend_names
 from minrl.analysis.figures.grid import SubplotGrid
 from minrl.analysis.figures.panels import (
@@ -58,12 +58,12 @@ from minrl.analysis.figures.style import (
 )
 from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_metrics, find_untrained_variant
-from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints, is_measured_by
 from minrl.analysis.measures.histories import RunHistories
+from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.statuses import describe_incomplete_cells
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs, get_import_metadata, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import list_base_seeds
 from minrl.analysis.runs.settings import list_control_variants
 from minrl.analysis.statistics.means import MIN_UNITS
@@ -104,9 +104,7 @@ def draw_difference_curves(runs: Runs, x: XAxis, against: str | None = None, unp
         series_tables = split_by_grid_cell(units[panel].convert_table(table))
         for row, (series, style) in enumerate(styles.items(), start=1):
             if series in series_tables:
-                curve = (
-                    series_tables[series].assign(seed=np.nan) if is_single_run_import(runs) else series_tables[series]
-                )
+                curve = series_tables[series].assign(seed=np.nan) if has_single_runs(runs) else series_tables[series]
                 _add_difference_traces(figure, curve, series, style, panel.markers, row, column)
                 add_off_axis_arrows(figure, series_tables[series], {series: style}, y_range, row, column)
         figure.update_yaxes(range=y_range, col=column)
@@ -116,7 +114,7 @@ def draw_difference_curves(runs: Runs, x: XAxis, against: str | None = None, unp
     status_notes, row_names = describe_incomplete_cells(runs), {}
     for series, style in styles.items():
         noun = "run" if series in unmatched else "pair"
-        count = "" if is_single_run_import(runs) else pluralize(pair_counts[series], noun)
+        count = "" if has_single_runs(runs) else pluralize(pair_counts[series], noun)
         lines = [count]
         if series in status_notes:
             lines += status_notes[series].split(", ")
@@ -130,7 +128,7 @@ def draw_difference_curves(runs: Runs, x: XAxis, against: str | None = None, unp
 def choose_baseline(runs: Runs, requested: str | None = None) -> str:
     """The baseline: `requested`, or else GRPO, the first variant of the sweep file, or the first in the legend.
 
-    In an imported study, a variant that is called baseline, control or vanilla comes before GRPO, and the untrained
+    Without a sweep file, a variant that is called baseline, control or vanilla comes before GRPO, and the untrained
     model comes after it. Variants without the headline metric are skipped, and so are minrl's controls.
 
     Raises `ConfigError` if the runs lack the variant `requested`.
@@ -141,18 +139,17 @@ def choose_baseline(runs: Runs, requested: str | None = None) -> str:
     present = set(runs.runs["variant"])
     if runs.baseline in present:
         return str(runs.baseline)
-    declared_baseline = get_import_metadata(runs).get("baseline")
-    if declared_baseline in present and "study_files" in get_import_metadata(runs):
-        return str(declared_baseline)
+    if runs.declared.chosen_baseline in present:
+        return runs.declared.chosen_baseline
     planned = [entry["variant"] for entry in (runs.plan or {}).get("trials", ()) if entry["variant"] in present]
     controls = []
-    if is_imported(runs):
+    if not runs.are_trials:
         controls = sorted(filter(_has_control_name, present), key=lambda name: (len(_split_into_words(name)), name))
     grpo = [name for name in runs.variants if normalize_variant_name(name) == DEFAULT_BASELINE]
-    preferred = [*controls, *grpo, find_untrained_variant(runs), declared_baseline, *planned]
+    preferred = [*controls, *grpo, find_untrained_variant(runs), runs.declared.baseline, *planned]
     with use_appearance(Appearance()):  # the user's order must not change the baseline
         ordered = [str(name) for name in (*preferred, *map(parse_variant_name, get_series_styles(runs))) if name]
-    measured = _variants_with_main_metric(runs) if is_imported(runs) else present - set(list_control_variants(runs))
+    measured = present - set(list_control_variants(runs)) if runs.are_trials else _variants_with_main_metric(runs)
     return next((name for name in ordered if name in measured), ordered[0])
 
 
@@ -197,8 +194,8 @@ def difference_skip_reason(runs: Runs, against: str | None = None) -> str | None
 
 
 def _select_comparable_panels(runs: Runs, pairs: pd.DataFrame) -> list[MetricPanel]:
-    """Selects the panels that have differences. Imported variants may log other metrics or steps than the baseline."""
-    if not is_imported(runs):
+    """Selects the panels that have differences. Other trainers may log other metrics or steps than the baseline."""
+    if runs.use_minrl_trainer:
         return select_comparison_panels(runs)
     return [
         panel for panel in select_comparison_panels(runs) if not subtract_paired_curves(runs, pairs, panel.key).empty
@@ -211,7 +208,7 @@ def _wrap_column_title(panel: MetricPanel, columns: int) -> str:
 
 
 def _format_figure_title(runs: Runs, against: str, is_unpaired: bool) -> str:
-    if is_single_run_import(runs) or is_unpaired:
+    if runs.seedless_ids or is_unpaired:
         return f"Difference from {_get_display_name(against)}"
     name = _get_display_name(against)
     same = "seed and base model" if len(list_base_seeds(runs)) > 1 else "seed"
@@ -234,14 +231,11 @@ def _build_caption_notes(
         )
     if max(pair_counts.values()) >= MIN_UNITS:
         notes.append(f"Line: mean over {units}; band: its 95% interval, at each step by itself")
-    if min(pair_counts.values()) < MIN_UNITS and not is_single_run_import(runs):
+    if min(pair_counts.values()) < MIN_UNITS and not has_single_runs(runs):
         notes.append(f"Thin lines: single {units}, where there are fewer than {MIN_UNITS}, which have no interval")
     window, smoothing_note = choose_smoothing_window(runs, panels=select_comparison_panels(runs))
     if window == 1 or get_appearance().window:
         notes.append(smoothing_note)
-    elif not is_imported(runs):
-        held_out = choose_runs_measure(runs).name
-        notes.append(f"Curves are centred running means over {window} steps, except for {held_out}")
     elif not all(panel.markers for panel in select_comparison_panels(runs)):
         notes.append(f"Curves without markers are centred running means over {window} values")
     if x is not XAxis.step:
@@ -259,7 +253,7 @@ def _build_caption_notes(
             f"Without a run of {_get_display_name(against)} to compare with, and so not shown: "
             f"{', '.join(without_baseline)}"
         )
-    if not is_imported(runs):  # another trainer may measure differently
+    if runs.use_minrl_trainer:  # another trainer may measure differently
         notes.append(describe_measured_responses(runs))
     return notes
 

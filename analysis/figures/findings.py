@@ -18,13 +18,12 @@ from minrl.analysis.compare.difference import PLUS_MINUS
 from minrl.analysis.compare.notes import RUN_NOTE_KINDS, exclude_note_kinds
 from minrl.analysis.compare.ranking import SINGLE_RUN_CAVEAT, rank_at_primary_endpoints, rank_variants
 from minrl.analysis.compare.result_columns import describe_compared_column
-from minrl.analysis.figures.caption import is_single_run_import
 from minrl.analysis.figures.style import assign_series_styles
 from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints
 from minrl.analysis.measures.number_format import LARGE_SCALE, TINY_SCALE
 from minrl.analysis.measures.outcomes import compute_late_means, has_single_runs
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.analysis.statistics.means import MIN_UNITS
@@ -99,13 +98,13 @@ def _list_differences(comparisons: Comparisons, column: EndpointColumn) -> str:
     return f"{described.title}: {join_truncated(cells, _MAX_NAMED)}"
 
 
-def list_imported_run_notes(runs: Runs, baseline: str) -> list[str]:
-    """Notes that apply to all comparisons of imported runs, such as the step at which they are compared."""
-    return _list_comparison_notes(Comparisons([runs], checks=False), baseline) if is_imported(runs) else []
+def list_comparison_notes(runs: Runs, baseline: str) -> list[str]:
+    """Notes on what no sweep has planned, such as the step at which runs of different lengths are compared."""
+    return [] if runs.are_trials else _list_comparison_notes(Comparisons([runs], checks=False), baseline)
 
 
 def _list_comparison_notes(comparisons: Comparisons, baseline: str) -> list[str]:
-    if not is_imported(comparisons.runs):
+    if comparisons.runs.are_trials:
         return []
     endpoints = choose_table_endpoints(comparisons.runs)
     if not endpoints:
@@ -155,7 +154,7 @@ def format_values_or_range(runs: Runs, values: pd.Series[float], number_format: 
 def describe_averaging(runs: Runs) -> str:
     """Explains the numbers of `format_values_or_range`: ``means over runs, lowest to highest variant``."""
     parts = []
-    if not is_single_run_import(runs):
+    if not has_single_runs(runs):
         parts.append("means over runs")
     if len(runs.selected_cells) > 2:
         parts.append("lowest to highest variant")

@@ -15,7 +15,7 @@ from minrl.analysis.figures.findings import (
     describe_late_means,
     empty_while_running,
     format_values_or_range,
-    list_imported_run_notes,
+    list_comparison_notes,
     mean_by_grid_cell,
 )
 from minrl.analysis.figures.needs import FigureRequirements
@@ -27,17 +27,16 @@ from minrl.analysis.figures.panels import (
     describe_measured_responses,
     draw_curve_panels,
     get_metric_descriptions,
-    list_imported_metric_panels,
+    list_result_panels,
     make_held_out_panel,
     make_metric_panel,
 )
 from minrl.analysis.measures.benchmarks import with_benchmark_mean
 from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, choose_runs_measure, get_endpoint
 from minrl.analysis.measures.lookup import resolve_metric_name
-from minrl.analysis.measures.metric_aliases import map_imported_metric_names
 from minrl.analysis.measures.outcomes import compute_late_means, read_step_0_values
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.scoring import list_scored_sample_notes
 from minrl.core.errors import ConfigError, did_you_mean
 
@@ -46,11 +45,11 @@ REWARD_PANEL = replace(ACCURACY_PANEL, title="Reward (training accuracy)")
 
 
 def draw_learning_curves(runs: Runs, x: XAxis) -> Drawing:
-    """Training accuracy, held-out accuracy if there is one, entropy and KL. Imported runs have their own metrics."""
-    if is_imported(runs):
-        panels = list_imported_metric_panels(runs)
+    """Training accuracy, held-out accuracy if there is one, entropy and KL. Other trainers have their own metrics."""
+    if not runs.use_minrl_trainer:
+        panels = list_result_panels(runs)
         first_metric = {panels[0].key: panels[0].title} if panels else {}
-        findings = [describe_late_means(runs, first_metric), *list_imported_run_notes(runs, choose_baseline(runs))]
+        findings = [describe_late_means(runs, first_metric), *list_comparison_notes(runs, choose_baseline(runs))]
         columns = 3 if len(panels) > 4 and not any(panel.unit for panel in panels) else min(2, len(panels))
         heading = FigureHeading("Learning curves", ". ".join(filter(None, findings)))
         return draw_curve_panels("learning_curves", runs, x, panels, columns, [], heading)
@@ -64,11 +63,9 @@ def draw_learning_curves(runs: Runs, x: XAxis) -> Drawing:
 
 def curves_skip_reason(runs: Runs) -> str | None:
     """Why there are no learning curves; None if there are."""
-    return (
-        None
-        if is_imported(runs) and list_imported_metric_panels(runs)
-        else FigureRequirements((ACCURACY_PANEL.key,))(runs)
-    )
+    if not runs.use_minrl_trainer and list_result_panels(runs):
+        return None
+    return FigureRequirements((ACCURACY_PANEL.key,))(runs)
 
 
 @empty_while_running
@@ -119,7 +116,7 @@ def draw_metric_curves(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Draw
 
 def _resolve_metric_key(runs: Runs, name: str) -> str:
     """The metric for a name that `minrl compare --metric` accepts, or `name` itself."""
-    resolved = resolve_metric_name(name, runs, map_imported_metric_names([runs]))
+    resolved = resolve_metric_name(name, runs)
     key = get_endpoint(resolved, choose_runs_measure(runs)).key
     if key == HELD_OUT_PREFIX and (held_out_panel := make_held_out_panel(runs)):
         return held_out_panel.key

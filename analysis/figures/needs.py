@@ -11,7 +11,7 @@ from minrl.analysis.figures.style import normalize_variant_name
 from minrl.analysis.measures.benchmarks import with_benchmark_mean
 from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs, has_custom_trainer, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.methods import MethodMatches, find_methods
 from minrl.analysis.runs.pool import pool_sweeps
@@ -96,9 +96,9 @@ class SummaryFigure(_FigureDefinition):
 
 
 def pool_runs_for_figures(runs: Runs) -> Runs:
-    """The runs with their base models pooled. Imported runs get the mean of their benchmarks."""
+    """The runs with their base models pooled. Those of other trainers get the mean of their benchmarks."""
     pooled = pool_sweeps([runs])
-    return with_benchmark_mean(pooled) if is_imported(pooled) else pooled
+    return pooled if pooled.use_minrl_trainer else with_benchmark_mean(pooled)
 
 
 def find_preset_labels(runs: Runs, presets: Sequence[str]) -> dict[str, str]:
@@ -113,6 +113,6 @@ def find_figure_methods(runs: Runs, presets: Sequence[str]) -> MethodMatches:
 def describe_missing_methods(runs: Runs, matches: MethodMatches) -> list[str]:
     """Sentences on what the user must decide or add, so that a figure has all of its methods."""
     notes = [f"{note[0].upper()}{note[1:]}" for note in (*matches.questions.values(), *matches.caveats.values())]
-    if matches.absent and not is_imported(runs) and not has_custom_trainer(runs):
+    if matches.absent and runs.use_minrl_trainer:
         notes.append(f"For the other methods, add to the sweep's variants: {'; '.join(matches.lines_to_add)}")
     return notes

@@ -27,10 +27,9 @@ from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_me
 from minrl.analysis.measures.curves import compute_mean_curves
 from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, choose_runs_measure, get_endpoint
 from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints
-from minrl.analysis.measures.metric_aliases import map_imported_metric_names
 from minrl.analysis.measures.outcomes import describe_final_evaluation, find_held_out_keys
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.scoring import describe_scored_sample
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
@@ -231,20 +230,20 @@ def get_metric_descriptions(runs: Runs) -> dict[str, str]:
 def select_comparison_panels(runs: Runs) -> list[MetricPanel]:
     """The logged metrics for comparing variants: held-out accuracy, training accuracy, entropy and KL.
 
-    Imported runs have the first of their `list_imported_metric_panels`, with the mean in place of the benchmarks.
+    Other trainers have the first of their `list_result_panels`, with the mean in place of the benchmarks.
     Metrics that only one variant has are left out.
     """
-    if is_imported(runs):
+    if not runs.use_minrl_trainer:
         benchmark_keys = find_benchmark_metrics(runs).values() if BENCHMARK_MEAN in runs.logged else ()
-        panels = [panel for panel in list_imported_metric_panels(runs) if panel.key not in benchmark_keys]
+        panels = [panel for panel in list_result_panels(runs) if panel.key not in benchmark_keys]
         metric_keys, variants = runs.metrics["key"], runs.metrics["variant"]
         shared = (panel for panel in panels if variants[metric_keys == panel.key].nunique() > 1)
         return list(islice(shared, MAX_COMPARISON_PANELS)) or panels[:MAX_COMPARISON_PANELS]
     return _list_standard_panels(runs)
 
 
-def list_imported_metric_panels(runs: Runs) -> list[MetricPanel]:
-    """Panels for the metrics that `minrl compare` shows for imported runs. The headline comes first."""
+def list_result_panels(runs: Runs) -> list[MetricPanel]:
+    """Panels for the metrics that `minrl compare` shows for any trainer. The headline comes first."""
     standard = {panel.key: panel for panel in _list_standard_panels(runs)}
     main_keys = [get_endpoint(name, choose_runs_measure(runs)).key for name in choose_headline_endpoints(runs)]
     other_keys = [get_endpoint(name, choose_runs_measure(runs)).key for name in choose_table_endpoints(runs)]
@@ -257,7 +256,7 @@ def list_imported_metric_panels(runs: Runs) -> list[MetricPanel]:
 def make_metric_panel(runs: Runs, key: str) -> MetricPanel:
     """A panel for any metric, with the name that its benchmark or its trainer gives it."""
     sets = find_benchmark_metrics(runs)
-    titles = {metric: name for name, metric in (*map_imported_metric_names([runs]).items(), *sets.items())}
+    titles = {metric: name for name, metric in (*runs.declared.names.items(), *sets.items())}
     titles[BENCHMARK_MEAN] = f"Mean of {len(sets)} benchmarks"
     steps = runs.metrics["step"]
     logged_steps = steps[runs.metrics["key"] == key].nunique()

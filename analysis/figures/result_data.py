@@ -45,7 +45,7 @@ from minrl.analysis.measures.statuses import (
     find_endpoint_statuses,
     format_status_counts,
 )
-from minrl.analysis.runs import Runs, find_seedless_run_ids
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED, list_base_seeds
 from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.core import keys
@@ -300,7 +300,7 @@ def _build_run_dots(
 def _get_run_seeds_and_labels(runs: Runs) -> dict[str, tuple[int | None, str]]:
     """The seed of each run, and what distinguishes it within its variant: ``n = 8, base 1, seed 3``."""
     table = runs.runs
-    seedless = find_seedless_run_ids(runs)
+    seedless = runs.seedless_ids
     has_bases = len(list_base_seeds(runs)) > 1
     names = {}
     for index, (run, cell, seed) in enumerate(zip(table["run_id"], table["point"], table["seed"], strict=True)):

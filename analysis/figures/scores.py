@@ -18,7 +18,7 @@ from minrl.analysis.figures.units import choose_display_unit
 from minrl.analysis.measures.benchmarks import find_benchmark_metrics, find_untrained_variant
 from minrl.analysis.measures.headlines import choose_primary_endpoints, choose_table_endpoints
 from minrl.analysis.measures.number_format import format_metric_value
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.core.escapes import escape_plotly, safe_figure_label
 
 _ROW_HEIGHT = 26  # pixels
@@ -27,9 +27,9 @@ _MAX_COLUMNS = 3
 
 def scores_skip_reason(runs: Runs) -> str | None:
     """Why there is no such figure; None if there is one."""
-    if is_imported(runs) and (runs.has_one_step or find_benchmark_metrics(runs)):
+    if not runs.use_minrl_trainer and (runs.has_one_step or find_benchmark_metrics(runs)):
         return None
-    return "it is for imported final scores and benchmarks"
+    return "it is for final scores and benchmarks of other trainers"
 
 
 def draw_score_bars(runs: Runs, against: str | None = None) -> Drawing:

@@ -8,7 +8,7 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.measures.outcomes import find_end_accuracy_keys, find_held_out_keys
-from minrl.analysis.runs import Runs, get_import_metadata
+from minrl.analysis.runs import Runs
 from minrl.core import keys
 
 BENCHMARK_MEAN = "benchmark_mean"  # the metric that `with_benchmark_mean` adds
@@ -19,17 +19,13 @@ MEAN_NAME = "mean"  # its name in tables and options
 def find_benchmark_metrics(runs: Runs) -> dict[str, str]:
     """The metric of each benchmark, by its name. Empty unless there are at least two.
 
-    An import may name them. Otherwise they are the held-out sets, without "all" and the levels of difficulty.
+    The files may declare them. Otherwise they are the held-out sets, without "all" and the levels of difficulty.
     """
-    metric_by_name = {
-        str(name): str(key)
-        for name, key in get_import_metadata(runs).get("benchmarks", {}).items()
-        if key in runs.logged
-    }
+    metric_by_name = {name: key for name, key in runs.declared.benchmarks.items() if key in runs.logged}
     set_names = {key.split("/")[1] for key in runs.logged if key.startswith("val/")}
     if not metric_by_name and sum(map(_is_benchmark, set_names)) > 1:
         metric_by_name = {name: key for name, (key, _) in find_held_out_keys(runs).items() if _is_benchmark(name)}
-        metric_by_name = {name: key for name, key in metric_by_name.items() if key not in list_minor_metrics(runs)}
+        metric_by_name = {name: key for name, key in metric_by_name.items() if key not in runs.declared.minor}
     return metric_by_name if len(metric_by_name) > 1 else {}
 
 
@@ -55,19 +51,8 @@ def choose_mean_heading(names: Collection[str]) -> str:
 
 
 def find_untrained_variant(runs: Runs) -> str | None:
-    """The variant of an imported study that is the untrained model; None if these runs have none."""
-    name = get_import_metadata(runs).get("base")
-    return str(name) if name in runs.variants else None
-
-
-def list_minor_metrics(runs: Runs) -> frozenset[str]:
-    """The metrics of an imported study that cannot be the main result: few variants have them, or they matter less."""
-    return frozenset(map(str, get_import_metadata(runs).get("minor", ())))
-
-
-def list_post_filter_metrics(runs: Runs) -> frozenset[str]:
-    """The accuracies and rewards of an imported study that leave out the groups that a trainer's filter dropped."""
-    return frozenset(map(str, get_import_metadata(runs).get("filtered", ())))
+    """The variant that is declared to be the untrained model; None if these runs have none."""
+    return runs.declared.base if runs.declared.base in runs.variants else None
 
 
 def with_benchmark_mean(runs: Runs) -> Runs:

@@ -23,7 +23,7 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-from minrl.analysis.runs import Runs, get_import_metadata
+from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.descriptive import area_under_curve
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys, run_score
@@ -390,7 +390,7 @@ def name_k_of_pass(endpoint: Endpoint, key: str) -> Endpoint:
 
 def with_declared_unit(endpoint: Endpoint, runs: Runs) -> Endpoint:
     """The endpoint with the unit and the direction that a study file declares for its metric."""
-    declared = get_import_metadata(runs).get("stated", {}).get(endpoint.key)
+    declared = runs.declared.stated.get(endpoint.key)
     if declared is None or endpoint.unit in (STEPS, LOG_RATIO):
         return endpoint
     return replace(endpoint, unit=endpoint.unit or declared["unit"], better=declared["better"])

@@ -9,7 +9,7 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.measures.endpoints import ENDPOINTS, choose_runs_measure
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.samples import AVERAGED_FOLDER, FINAL_FOLDER, SOLVED_FOLDER
 from minrl.analysis.runs.step_tables import read_step_tables_since
 from minrl.analysis.statistics.means import Array
@@ -57,9 +57,8 @@ class EvaluationReader:
     def __init__(self, sources: Sequence[Runs], endpoint: str) -> None:
         """`endpoint` must be a key of `EVALUATION_FOLDERS`."""
         self._endpoint = endpoint
-        recorded = [source for source in sources if source.source and not is_imported(source)]
         # They record verdicts, which explain nothing about the noise of a mean score.
-        self._sources = [source for source in recorded if choose_runs_measure(source).is_share]
+        self._sources = [source for source in sources if source.source and choose_runs_measure(source).is_share]
         self._by_run: dict[str, RecordedEvaluations] = {}
         self._requested: set[str] = set()
 

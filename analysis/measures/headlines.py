@@ -12,8 +12,6 @@ from typing import Any
 from minrl.analysis.measures.benchmarks import (
     BENCHMARK_MEAN,
     find_benchmark_metrics,
-    list_minor_metrics,
-    list_post_filter_metrics,
 )
 from minrl.analysis.measures.end_scores import END_SCORE, END_SCORE_ALIASES, STEADY_SCORE, choose_main_endpoint
 from minrl.analysis.measures.endpoints import ENDPOINTS, METRIC_PREFIX, Endpoint
@@ -26,7 +24,7 @@ from minrl.analysis.measures.metric_aliases import (
     resolve_endpoint_alias,
     split_into_word_set,
 )
-from minrl.analysis.runs import Runs, get_import_metadata, has_custom_trainer, is_imported
+from minrl.analysis.runs import Runs
 from minrl.core import keys
 
 # The columns for minrl's trainer. final_score is shown only if the first column does not contain it.
@@ -280,15 +278,15 @@ def choose_primary_endpoints(runs: Runs) -> list[str]:
     """
     if runs.main_metrics:
         return [runs.main_metrics[0]]
-    if (main := get_import_metadata(runs).get("main")) in runs.logged:
+    if (main := runs.declared.main) in runs.logged:
         if is_logged(END_SCORE, [main]):
             return [choose_main_endpoint(runs.logged)]
         return [METRIC_PREFIX + main if main in ENDPOINTS else main]
-    if (is_imported(runs) or not set(END_SCORE_ALIASES) & set(_built_in_columns(runs))) and (
+    if (not runs.are_trials or not set(END_SCORE_ALIASES) & set(_built_in_columns(runs))) and (
         benchmark_metrics := find_benchmark_metrics(runs)
     ):
         return [BENCHMARK_MEAN, *benchmark_metrics.values()]
-    minor = list_minor_metrics(runs)
+    minor = runs.declared.minor
     result_metrics = [
         name for name in _list_result_metrics(runs) if not any(is_logged(name, [key]) for key in minor)
     ] or _list_result_metrics(runs)
@@ -298,7 +296,7 @@ def choose_primary_endpoints(runs: Runs) -> list[str]:
     overall = [
         name for name in result_metrics if split_into_word_set(name) & _OVERALL and not _extract_subset_words(name)
     ]
-    single = [names for names in (result_metrics, overall) if len(names) == 1 and not list_post_filter_metrics(runs)]
+    single = [names for names in (result_metrics, overall) if len(names) == 1 and not runs.declared.filtered]
     return _select_most_informative(_classify_metrics(runs, result_metrics)) or next(iter(single), [])
 
 
@@ -344,7 +342,7 @@ def choose_table_endpoints(runs: Runs) -> list[str]:
     if runs.main_metrics:
         return list(dict.fromkeys([*runs.main_metrics, *choose_table_endpoints(replace(runs, main_metrics=()))]))
     built_in = _built_in_columns(runs)
-    if built_in and not (is_imported(runs) or has_custom_trainer(runs)):
+    if built_in and runs.use_minrl_trainer:
         return built_in
     result_metrics, primary = _list_result_metrics(runs), choose_primary_endpoints(runs)
     categories = _classify_metrics(runs, result_metrics)
@@ -474,7 +472,7 @@ def _list_result_metrics(runs: Runs) -> list[str]:
     others = [METRIC_PREFIX + key if key in ENDPOINTS else key for key in logged]
     without_timings = [key for key in others if not keys.is_machine_metric(key) and not is_time_metric(key)]
     categories = _classify_metrics(runs, [*built_in, *without_timings])
-    filtered = list_post_filter_metrics(runs)
+    filtered = runs.declared.filtered
     has_accuracy = any(map(is_accuracy, categories.values()))
     bookkeeping = {
         key

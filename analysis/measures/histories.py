@@ -19,7 +19,7 @@ from minrl.core import keys
 
 T = TypeVar("T")
 AfterStop = Literal["carry", "zero"]
-MIN_COMPLETE_SHARE = 0.9  # an imported run with this share of the steps that it should have is complete
+MIN_COMPLETE_SHARE = 0.9  # an unplanned run with this share of the steps that it should have is complete
 STEP_TOLERANCE = 0.01  # steps that agree to this share are the same: tools count from 0 or from 1
 Ints = npt.NDArray[np.int64]
 Mask = npt.NDArray[np.bool_]
@@ -50,10 +50,11 @@ class RunHistories:
 
     By run_id: last (step), length (the last step of a complete run), horizon (the last step that is compared),
     ended_early (it diverged or was stopped), on_target (a rule of `stop_at` ended it), stopped (its accuracy keeps the
-    last value), is_custom, is_imported. In the same order: run_ids, states, points.
+    last value), is_custom (a custom trainer's trial), is_unplanned (no trial, so it has no planned length). In the same
+    order: run_ids, states, points, and uses_minrl_trainer.
 
-    Imported runs have no planned length. If there are any, curves are compared up to the last step that all
-    complete runs have. A single value at the end of a run is its final result, and is compared even at a later step.
+    If any run is unplanned, curves are compared up to the last step that all complete runs have.
+    A single value at the end of a run is its final result, and is compared even at a later step.
     """
 
     def __init__(self, runs: Runs, after_stop: AfterStop = "carry", only: frozenset[str] | None = None) -> None:
@@ -83,14 +84,14 @@ class RunHistories:
         length = np.nan_to_num(
             np.where(properties["planned"] > 0, properties["planned"], np.nanmax(properties["max"], initial=0))
         )
-        # An imported base model has no length: its values apply to every step.
-        self._is_base = properties["is_imported"] & properties["is_untrained"]
+        # A base model with its own result has no length: its values apply to every step.
+        self._is_base = properties["is_unplanned"] & properties["is_untrained"]
         is_complete = is_done & ~np.isnan(properties["max"]) & ~self._is_base
-        self._length: Ints = np.where(is_complete & properties["is_imported"], properties["max"], length).astype(
+        self._length: Ints = np.where(is_complete & properties["is_unplanned"], properties["max"], length).astype(
             np.int64
         )
-        self._has_single_step = is_complete & properties["is_imported"] & (properties["min"] == properties["max"])
-        self._has_curves = is_complete & ~self._has_single_step & properties["is_imported"].any()
+        self._has_single_step = is_complete & properties["is_unplanned"] & (properties["min"] == properties["max"])
+        self._has_curves = is_complete & ~self._has_single_step & properties["is_unplanned"].any()
         self._horizon = self._compute_common_horizon(self._has_curves)
         self._last = np.where(self._is_base, self._length, last)
         self._ended_early = np.isin(self.states, keys.ENDED_EARLY)
@@ -103,8 +104,9 @@ class RunHistories:
             self._to_series, (self._ended_early, on_target, self._stopped)
         )
         self.is_custom = self._to_series(properties["is_custom"])
-        self.is_imported = self._to_series(properties["is_imported"])
-        self._are_imported = properties["is_imported"]
+        self.is_unplanned = self._to_series(properties["is_unplanned"])
+        self._is_unplanned = properties["is_unplanned"]
+        self.uses_minrl_trainer: Mask = ~(properties["is_custom"] | properties["is_unplanned"])
         self._is_untrained = properties["is_untrained"]
         return {name: value for name, value in vars(self).items() if name not in ("after_stop", "runs")}
 
@@ -159,7 +161,7 @@ class RunHistories:
 
     def _truncate_at_horizon(self, key: str) -> LoggedMetric:
         full_curves, horizon = self.logged(key, whole=True), self._compute_metric_horizon(key)
-        if not self._are_imported.any() or (full_curves.ends <= horizon).all():
+        if not self._is_unplanned.any() or (full_curves.ends <= horizon).all():
             return full_curves
         is_final = self._late_final_result_mask(key)
         steps = np.union1d(full_curves.steps, horizon[is_final])
@@ -179,7 +181,7 @@ class RunHistories:
         is_late = (full_curves.ends > self._compute_metric_horizon(key)) & (
             full_curves.ends > (1 - WINDOW_SHARE) * self._length
         )
-        return np.asarray(is_single & is_late & self._are_imported.any())
+        return np.asarray(is_single & is_late & self._is_unplanned.any())
 
     def has_late_final_result(self, key: str) -> bool:
         """Whether any run has a final result of this metric from after its horizon."""
@@ -188,10 +190,10 @@ class RunHistories:
     def last_compared_steps(self, key: str) -> Ints:
         """The last step at which this metric is compared [runs].
 
-        If imported runs have all stopped logging it long before their end, this is the last step that all of them have.
+        If unplanned runs have all stopped logging it long before their end, it is the last step that they all have.
         """
         horizon = self._compute_metric_horizon(key)
-        if not self._are_imported.all():
+        if not self._is_unplanned.all():
             return horizon
         ends = self.logged(key).ends
         complete = (ends > 0) & (self._last >= horizon)
@@ -285,8 +287,8 @@ def _read_metric(runs: Runs, key: str) -> LoggedMetric:
 def _read_run_properties(runs: Runs) -> tuple[pd.Index[Any], Mapping[str, npt.NDArray[Any]]]:
     """The run ids, and arrays with the properties of each run that do not depend on other variants."""
     index = pd.Index(runs.runs["run_id"])
-    is_imported = pd.isna(_read_object_column(runs, "trial_id")) & ("trial_id" in runs.runs)
-    is_custom = pd.notna(_read_object_column(runs, "program.command")) & ~is_imported
+    is_unplanned = pd.isna(_read_object_column(runs, "trial_id")) & ("trial_id" in runs.runs)
+    is_custom = pd.notna(_read_object_column(runs, "program.command")) & ~is_unplanned
     states = np.array([state or "" for state in runs.read_column("state")], dtype=object)
     points = _read_object_column(runs, "point")
     planned = np.array(runs.read_column("trainer.steps"), dtype=float)
@@ -303,7 +305,7 @@ def _read_run_properties(runs: Runs) -> tuple[pd.Index[Any], Mapping[str, npt.ND
         "min": runs.step_ranges[0],
         "max": runs.step_ranges[1],
         "is_custom": is_custom,
-        "is_imported": is_imported,
+        "is_unplanned": is_unplanned,
         "is_untrained": is_untrained(index),
         "has_reason": np.array([reason not in (None, "done") for reason in runs.read_column("finish_reason")], bool),
     }

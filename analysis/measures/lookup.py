@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
 
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, MEAN_NAME, find_benchmark_metrics
 from minrl.analysis.measures.end_scores import STEADY_SCORE, EndScoreResolver
@@ -18,7 +17,7 @@ from minrl.analysis.measures.headlines import find_metrics_for_word
 from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.measures.metric_aliases import METRIC_ALIASES, is_logged, resolve_endpoint_alias
 from minrl.analysis.measures.named_evaluations import find_evaluation_metric
-from minrl.analysis.runs import Runs, has_custom_trainer, is_imported
+from minrl.analysis.runs import Runs
 from minrl.core import keys, run_score
 from minrl.core.errors import ConfigError
 from minrl.core.values import join_truncated
@@ -29,25 +28,21 @@ _PASS_AT_K = re.compile(r"pass@(?P<k>k|\d+)")
 _EVALUATIONS = {"averaged_score": run_score.AVERAGED, "final_score": run_score.FINAL, "score": run_score.CURVE}
 
 
-def resolve_metric_name(name: str, runs: Runs, names: Mapping[str, str]) -> str:
-    """The endpoint or metric for `name`, or `name` itself if there is none. names: from `map_imported_metric_names`.
+def resolve_metric_name(name: str, runs: Runs) -> str:
+    """The endpoint or metric for `name`, or `name` itself if there is none.
 
     Besides endpoints and metrics, it finds benchmarks, their mean, and the common `METRIC_ALIASES`, in any letter case.
     It also finds named evaluations (`find_evaluation_metric`).
     ``greedy``, ``pass@4`` and ``pass@k`` (the largest k) read the same weights and problems as the main result.
     Raises `ConfigError` if such a word fits no metric, or several.
     """
-    word = name.lower()
+    word, names = name.lower(), runs.declared.names
     if name not in {*runs.logged, *names} and (key := _find_in_result_evaluation(word, runs)):
         return key
     exact = resolve_endpoint_alias(name, runs.logged, names)
     if exact not in {*ENDPOINTS, *runs.logged} and (key := find_evaluation_metric(name, runs)):
         return key
-    is_common_word = (
-        word in METRIC_ALIASES
-        and name not in {*runs.logged, *names}
-        and (is_imported(runs) or has_custom_trainer(runs))
-    )
+    is_common_word = word in METRIC_ALIASES and name not in {*runs.logged, *names} and not runs.use_minrl_trainer
     if not is_common_word and (exact in ENDPOINTS or is_logged(exact, runs.logged)):
         return exact
     benchmark_metrics = find_benchmark_metrics(runs)
@@ -76,7 +71,7 @@ def resolve_metric_name(name: str, runs: Runs, names: Mapping[str, str]) -> str:
 
 def _find_in_result_evaluation(word: str, runs: Runs) -> str | None:
     """The metric for `word` in the evaluation that gives the main result; None if `word` is not about that."""
-    if is_imported(runs):  # their files may have such names
+    if not runs.are_trials:  # their files may have such names
         return None
     if word == GREEDY:
         return _find_greedy_key(runs)

@@ -7,7 +7,6 @@ from collections.abc import Collection, Mapping, Sequence
 
 from minrl.analysis.measures.end_scores import END_SCORE, choose_main_endpoint
 from minrl.analysis.measures.endpoints import ENDPOINTS, METRIC_PREFIX
-from minrl.analysis.runs import Runs, get_import_metadata
 from minrl.core import keys
 
 # For each word, the first endpoint or metric that the runs have logged is used.
@@ -77,12 +76,6 @@ _TIME_WORD = re.compile(
     r"(run|wall|step|train|eval|date)?time(s|rs?|stamps?|steps?)?|timings?|(milli)?seconds?|epochs?"
 )
 _HEADLINES = ("score", "accuracy_late", "entropy_late")
-
-
-def map_imported_metric_names(sources: Sequence[Runs]) -> dict[str, str]:
-    """minrl's name for each metric of imported runs, by the name that their trainer used."""
-    plans = map(get_import_metadata, sources)
-    return {str(name): str(minrl_name) for plan in plans for name, minrl_name in plan.get("names", {}).items()}
 
 
 def resolve_endpoint_alias(name: str, logged: Collection[str], names: Mapping[str, str]) -> str:

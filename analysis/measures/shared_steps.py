@@ -55,7 +55,7 @@ def _measure_single_metric(
     histories: RunHistories, endpoint: Endpoint, groups: Sequence[Sequence[str]]
 ) -> dict[str, RunMeasurement]:
     separate, curves = _measure_runs_separately(histories, endpoint)
-    has_planned_lengths = not histories.is_imported.to_numpy().any()
+    has_planned_lengths = not histories.is_unplanned.to_numpy().any()
     measured: dict[str, RunMeasurement] = {}
     for group in groups:
         measured |= {run: separate[run] for run in group if run in separate}

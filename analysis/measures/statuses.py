@@ -68,7 +68,7 @@ def find_run_statuses(histories: RunHistories) -> dict[str, CompletionStatus]:
 
 def _compute_run_statuses(histories: RunHistories) -> dict[str, CompletionStatus]:
     state, last = histories.states, histories.last.to_numpy()
-    has_ended = np.isin(state, ("done", "failed")) | histories.is_imported.to_numpy()
+    has_ended = np.isin(state, ("done", "failed")) | histories.is_unplanned.to_numpy()
     rules = {
         CompletionStatus.diverged: state == "diverged",
         CompletionStatus.on_target: histories.on_target.to_numpy(),
@@ -102,12 +102,11 @@ def _compute_run_endings(histories: RunHistories, endpoint: Endpoint, everywhere
     last = metric.ends
     is_missing = _find_missing_values(histories, horizon, steps, ~np.isnan(metric.values))
     window = _build_window_mask(endpoint, steps, horizon, everywhere)
-    is_imported = histories.is_imported.to_numpy()
     complete = status == CompletionStatus.complete
-    is_minrl = ~(histories.is_custom.to_numpy() | is_imported)
+    is_minrl = histories.uses_minrl_trainer
     # minrl's trainer reports its own failures, and leaves out metrics that a step cannot measure.
     is_cut = (is_missing & (steps > last[:, None])).any(axis=1) & (endpoint.survives_stop | ~is_minrl)
-    if is_imported.any() and len(set(histories.length)) > 1:
+    if histories.is_unplanned.any() and len(set(histories.length)) > 1:
         # The horizon is the end of one run. Others may evaluate at other steps, or count from another one.
         is_cut &= histories.logged(endpoint.key, whole=True).ends < MIN_COMPLETE_SHARE * horizon
     is_optional = is_minrl & endpoint.key.startswith(keys.AFTER_TRAINING) & np.isnan(metric.not_finite)

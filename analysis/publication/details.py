@@ -42,7 +42,6 @@ from minrl.analysis.publication.tables.benchmarks import (
     format_score_table,
     list_benchmark_run_notes,
 )
-from minrl.analysis.runs import is_imported
 from minrl.analysis.runs.settings import (
     explain_no_ablation_pair,
     list_ablation_pairs,
@@ -62,10 +61,10 @@ def print_single_change_pairs(comparisons: Comparisons, markdown: bool, metrics:
 
     console = open_console()
     no_pairs_reason = explain_no_ablation_pair(comparisons.runs)
-    is_single = is_imported(comparisons.runs) and has_single_runs(comparisons.runs)
+    is_single = not comparisons.runs.are_trials and has_single_runs(comparisons.runs)
     can_show_pairs = len(choose_primary_endpoints(comparisons.runs)) == 1 and not (metrics or is_single)
     if (no_pairs_reason is not None or not can_show_pairs) and len(comparisons.variants) > 1:
-        if no_pairs_reason is not None and not is_imported(comparisons.runs):
+        if no_pairs_reason is not None and comparisons.runs.are_trials:
             console.print(f"{no_pairs_reason}; so here is every variant minus one:\n")
         print_all_differences(
             comparisons,

@@ -26,7 +26,7 @@ from minrl.analysis.publication.tables.final import add_model_and_task_columns, 
 from minrl.analysis.publication.tables.final_scores import compute_final_scores
 from minrl.analysis.publication.tables.late import build_late_means_report
 from minrl.analysis.publication.tables.spread import render_seed_spread_markdown
-from minrl.analysis.runs import Runs, is_imported, slices
+from minrl.analysis.runs import Runs, slices
 from minrl.analysis.runs.comparability import check_comparable, list_varied_settings
 from minrl.analysis.runs.setups import build_setup_columns
 from minrl.core.errors import ConfigError, did_you_mean
@@ -92,7 +92,7 @@ def choose_output_folders(sweeps: Sequence[Runs], runs_dir: Path, out: Path | No
     """Returns a folder for each sweep. An archive's figures do not overwrite those of a sweep with the same name."""
     folders = []
     for runs in sweeps:
-        archive = [Path(runs.source).stem] if runs.source.endswith(".zip") and not is_imported(runs) else []
+        archive = [Path(runs.source).stem] if runs.source.endswith(".zip") and runs.are_trials else []
         if out is None:
             folder = Path(runs_dir, *archive, runs.sweep, "figures")
         elif len(sweeps) > 1:

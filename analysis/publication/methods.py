@@ -24,7 +24,6 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.paper_table import describe_holm_correction
 from minrl.analysis.publication.results import PublicationResults, format_as_sentence
 from minrl.analysis.publication.settings_table import list_recorded_settings
-from minrl.analysis.runs import IMPORTED, find_seedless_run_ids
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges, has_base_model_per_seed, list_base_seeds
 from minrl.analysis.runs.resolved_sources import list_stored_import_warnings
@@ -82,7 +81,7 @@ def _select_trained_runs(results: PublicationResults) -> pd.DataFrame:
 def _select_minrl_runs(results: PublicationResults) -> pd.DataFrame:
     """The rows of `_select_trained_runs` from minrl's trainer. The settings of other runs are only defaults."""
     table, histories = _select_trained_runs(results), results.comparisons.histories
-    return table[~(histories.is_custom | histories.is_imported)[table.index].to_numpy(dtype=bool)]
+    return table[~(histories.is_custom | histories.is_unplanned)[table.index].to_numpy(dtype=bool)]
 
 
 def _join_variant_names(results: PublicationResults, variants: Iterable[object]) -> str:
@@ -119,7 +118,7 @@ def _describe_study_design(results: PublicationResults) -> Iterator[str]:
     if len(minrl_runs):
         yield f"{_each_run_phrase(results, minrl_runs)} was trained with the settings in the table below."
     table, histories = _select_trained_runs(results), comparisons.histories
-    origins = {"used a custom trainer": histories.is_custom, "was imported from files": histories.is_imported}
+    origins = {"used a custom trainer": histories.is_custom, "was imported from files": histories.is_unplanned}
     for origin, has_origin in origins.items():
         if len(part := table[has_origin[table.index].to_numpy(dtype=bool)]):
             yield f"{_each_run_phrase(results, part)} {origin}."
@@ -133,10 +132,10 @@ def _join_column_values(table: pd.DataFrame, name: str) -> str:
 def _describe_seeds(results: PublicationResults) -> Iterator[str]:
     runs = results.comparisons.runs
     table = _select_trained_runs(results)
-    seedless = find_seedless_run_ids(runs)
+    seedless = runs.seedless_ids
     groups = dict[str, list[str]]()
     if seedless and table["variant"].is_unique:  # single runs have been given one seed, so that they form pairs
-        seedless = set(table.index)
+        seedless = frozenset(table.index)
     for variant, rows in table.groupby("variant", sort=False):
         seeds = set(map(int, rows["seed"]))
         noun = "seeds" if len(seeds) > 1 else "seed"
@@ -439,10 +438,9 @@ def _describe_unrecorded_details(results: PublicationResults) -> Iterator[str]:
     table = _select_trained_runs(results)
     minrl_runs = _select_minrl_runs(results)
     others = table.drop(index=minrl_runs.index)
-    plan = (runs.plan or {}).get(IMPORTED) or {}
-    is_renumbered = plan.get("has_seeds", True) and table["variant"].is_unique  # single runs with different seeds
+    is_renumbered = runs.declared.has_seeds and table["variant"].is_unique  # single runs with different seeds
     missing = []
-    if find_seedless_run_ids(runs) and not is_renumbered:
+    if runs.seedless_ids and not is_renumbered:
         missing.append("the seeds")
     missing += [f"the {name}" for name in ("model", "task") if len(others) or not _join_column_values(minrl_runs, name)]
     if len(others) or not _format_distinct_values(minrl_runs, "trainer.steps"):

@@ -20,7 +20,6 @@ from minrl.analysis.measures.budget import describe_budget
 from minrl.analysis.measures.outcomes import is_averaged_weights_key
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.results import PublicationResults, format_as_sentence
-from minrl.analysis.runs import find_seedless_run_ids
 from minrl.analysis.runs.replicates import has_base_model_per_seed, list_base_seeds
 from minrl.analysis.statistics.means import MIN_UNITS
 
@@ -100,7 +99,7 @@ def build_paper_table(results: PublicationResults) -> PaperTable:
     runs = results.comparisons.runs
     count_heading = (
         "Runs"
-        if find_seedless_run_ids(runs) or (len(list_base_seeds(runs)) > 1 and not has_base_model_per_seed(runs))
+        if runs.seedless_ids or (len(list_base_seeds(runs)) > 1 and not has_base_model_per_seed(runs))
         else "Seeds"
     )
     headings = [_format_column_heading(results, column) for column in results.described]

@@ -19,6 +19,7 @@ import numpy.typing as npt
 import pandas as pd
 
 from minrl.analysis.runs.columns import read_columns
+from minrl.analysis.runs.declarations import Declarations, parse_declarations
 from minrl.core import keys
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.trainer.records.origin import Origin
@@ -35,7 +36,6 @@ T = TypeVar("T")
 
 ALL_KEYS = ("*",)
 IMPORTED = "imported"  # marks the plan of runs that another tool logged, and names their folder in the runs folder
-WITHOUT_SEED = "without_seed"  # in the plan of imported runs
 STOP_REASON = "stop_reason"  # in a trial of `Runs.plan` that the user has stopped
 UNTRAINED_SUFFIX = (
     "@0"  # suffix of run ids that stand for the untrained model: in minrl's runs, "abc@0" is step 0 of run "abc"
@@ -284,6 +284,30 @@ class Runs:
         steps = self.metrics.groupby("key", observed=True)["step"].agg(["min", "max"])
         return frozenset(steps.index[steps["min"] == steps["max"]])
 
+    @cached_property
+    def declared(self) -> Declarations:
+        """What the files declare about these runs, such as their benchmarks and the names of their metrics."""
+        return parse_declarations((self.plan or {}).get(IMPORTED) or {})
+
+    @cached_property
+    def are_trials(self) -> bool:
+        """Whether minrl has started all runs. Their settings are then complete, and a sweep can add more of them."""
+        return IMPORTED not in (self.plan or {})
+
+    @cached_property
+    def use_minrl_trainer(self) -> bool:
+        """Whether all metrics and settings have the names and the meanings of minrl's trainer."""
+        return self.are_trials and not has_custom_trainer(self)
+
+    @cached_property
+    def seedless_ids(self) -> frozenset[str]:
+        """The ids of the runs whose seed minrl has made up. Equal made-up seeds do not make two runs a pair.
+
+        Copies of the untrained model are never among them, because its one result applies to every seed.
+        """
+        trained = frozenset(run for run in self.read_column("run_id") if not run.endswith(UNTRAINED_SUFFIX))
+        return trained.intersection(self.declared.without_seed) if self.declared.has_seeds else trained
+
     @property
     def looks(self) -> tuple[int, ...]:
         """The numbers of seeds after which the study is tested (planned looks); empty for a study of fixed size."""
@@ -299,23 +323,3 @@ class Runs:
 def has_custom_trainer(runs: Runs) -> bool:
     """Whether a custom trainer (`program.command`) trained any of the runs."""
     return "program.command" in runs.runs and bool(runs.runs["program.command"].notna().any())
-
-
-def is_imported(runs: Runs) -> bool:
-    """Whether another tool logged the runs."""
-    return runs.plan is not None and IMPORTED in runs.plan
-
-
-def get_import_metadata(runs: Runs) -> Mapping[str, Any]:
-    """What the import has recorded about these runs; empty for minrl's own."""
-    return (runs.plan or {}).get(IMPORTED) or {}
-
-
-def find_seedless_run_ids(runs: Runs) -> set[str]:
-    """The ids of the runs whose seed minrl has made up. Equal made-up seeds do not make two runs a pair.
-
-    Copies of the untrained model are never among them, because its one result applies to every seed.
-    """
-    plan = get_import_metadata(runs)
-    run_ids = {run_id for run_id in map(str, runs.runs["run_id"].tolist()) if not run_id.endswith(UNTRAINED_SUFFIX)}
-    return run_ids & set(plan.get(WITHOUT_SEED, ())) if plan.get("has_seeds", True) else run_ids

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from minrl.analysis.runs import Runs, get_import_metadata, has_custom_trainer, is_imported
+from minrl.analysis.runs import Runs, has_custom_trainer
 from minrl.analysis.runs.frames import format_setting_value, list_used_axis_values
 
 BEST, MEAN = "best", "mean"  # values of `Runs.axis_rules`
@@ -23,15 +23,12 @@ def is_learning_rate(axis: str) -> bool:
 
 def list_best_axes(runs: Runs) -> tuple[str, ...]:
     """The axes whose best values give the main result: learning rates, and those on which variants have their own."""
-    guessed = {
-        axis for part in runs.pooled_from or (runs,) for axis in get_import_metadata(part).get("guessed_axes", ())
-    }
     chosen = []
     for axis in runs.axes:
         by_variant = list(_list_values_by_variant(runs, axis).values())
-        has_other_values = not is_imported(runs) and any(values != by_variant[0] for values in by_variant)
+        has_other_values = runs.are_trials and any(values != by_variant[0] for values in by_variant)
         is_best = is_learning_rate(axis) or (_plans_different_values(runs, axis) and _is_tunable(runs, axis))
-        rule = runs.axis_rules.get(axis, BEST if is_best and axis not in guessed else MEAN)
+        rule = runs.axis_rules.get(axis, BEST if is_best and axis not in runs.declared.guessed_axes else MEAN)
         if rule == BEST and (has_other_values or any(len(values) > 1 for values in by_variant)):
             chosen.append(axis)
     return tuple(chosen)
@@ -64,7 +61,7 @@ def _plans_different_values(runs: Runs, axis: str) -> bool:
 
 def _is_tunable(runs: Runs, axis: str) -> bool:
     """Of another trainer's settings, texts are mostly models and datasets. The meaning of imported ones is unknown."""
-    if is_learning_rate(axis) or is_imported(runs):
+    if is_learning_rate(axis) or not runs.are_trials:
         return is_learning_rate(axis)
     if has_custom_trainer(runs):
         return are_numbers([cell[axis] for cell in list_used_axis_values(runs.runs, [axis]) if cell])

@@ -16,7 +16,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.columns import read_columns
 from minrl.analysis.runs.default_rewards import label_default_rewards
 from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS, format_setting_value
@@ -230,7 +230,7 @@ def is_studied_setting(runs: Runs, name: str) -> bool:
 
 
 def _list_varied_in_sweep(source: Runs) -> Sequence[str]:
-    if is_imported(source):  # the import has already warned about differences
+    if not source.are_trials:  # the import has already warned about differences
         return ("*",)
     overrides = chain.from_iterable((source.plan or {}).get("variants", {}).values())
     names = dict.fromkeys(override.lstrip("+~").partition("=")[0].partition("@")[0] for override in overrides)

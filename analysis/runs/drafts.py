@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from minrl.analysis.runs import IMPORTED, Runs, get_import_metadata
+from minrl.analysis.runs import IMPORTED, Runs
 from minrl.core.errors import ConfigError
 
 ACCEPT_DRAFT_HINT = "add --accept-draft if the reading is right"
@@ -17,7 +17,8 @@ _MAX_QUESTIONS = 3  # questions that are shown
 
 
 def _list_import_metadata(sources: Sequence[Runs]) -> list[Mapping[str, Any]]:
-    return [get_import_metadata(runs) for source in sources for runs in source.pooled_from or (source,)]
+    parts = (runs for source in sources for runs in source.pooled_from or (source,))
+    return [(runs.plan or {}).get(IMPORTED) or {} for runs in parts]
 
 
 def _list_drafts(sources: Sequence[Runs]) -> list[Mapping[str, Any]]:
@@ -115,9 +116,9 @@ def require_no_open_questions(
         raise ConfigError(
             f"{result_name} cannot rest on a draft: {listed} To settle this, {format_draft_advice(sources)}"
         )
-    return [_clear_draft_status(runs) if _list_drafts([runs]) else runs for runs in sources]
+    return [_clear_draft_status(runs) if _list_drafts([runs]) and runs.plan else runs for runs in sources]
 
 
 def _clear_draft_status(runs: Runs) -> Runs:
-    plan = {key: value for key, value in get_import_metadata(runs).items() if key != "draft"}
+    plan = {key: value for key, value in (runs.plan or {}).get(IMPORTED, {}).items() if key != "draft"}
     return replace(runs, plan={**(runs.plan or {}), IMPORTED: plan})

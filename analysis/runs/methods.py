@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cache
 
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import IGNORED_SETTINGS
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.method_settings import format_variant_line, list_known_methods, read_method_settings
@@ -167,7 +167,7 @@ def _ask_which_variant(method: str, labels: Collection[str]) -> str:
 
 def _read_variant_settings(runs: Runs) -> dict[str, SettingTexts | None]:
     """The settings that can tell the variants apart. A cell lists all values of an axis."""
-    if not set(_ALWAYS_RECORDED) <= set(runs.runs.columns) or (is_imported(runs) and not runs.pooled_from):
+    if not set(_ALWAYS_RECORDED) <= set(runs.runs.columns) or (not runs.are_trials and not runs.pooled_from):
         return dict.fromkeys(runs.variants)
     table = get_settings_by_variant(runs)
     ignored = (*list_tuned_settings(runs.pooled_from or (runs,)), *_CONSEQUENCES)

@@ -20,13 +20,9 @@ from pandas.api.types import union_categoricals
 
 from minrl.analysis.runs import (
     IMPORTED,
-    WITHOUT_SEED,
     Runs,
-    find_seedless_run_ids,
-    get_import_metadata,
-    has_custom_trainer,
-    is_imported,
 )
+from minrl.analysis.runs.declarations import merge_declarations
 from minrl.analysis.runs.frames import build_metric_table, format_grid_cells, format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED, renumber_bases
 from minrl.analysis.runs.stores.history import MetricHistory
@@ -123,13 +119,12 @@ def _merge_sources(sources: Sequence[Runs], accept: bool) -> Runs:
 
 
 def align_single_run_seeds(runs: Runs) -> Runs:
-    """If an imported study has one run for each variant, gives all the lowest seed, so that they form pairs."""
-    seeds = runs.runs["seed"]
-    if not is_imported(runs) or seeds.nunique() < 2 or runs.runs.groupby("variant")["seed"].nunique().max() > 1:
+    """If each variant has one run, and no sweep has planned their seeds, gives all the lowest, so that they pair."""
+    table, seeds = runs.runs, runs.runs["seed"]
+    if runs.are_trials or seeds.nunique() < 2 or table.groupby("variant")["seed"].nunique().max() > 1:
         return runs
-    table, plan = runs.runs, dict(runs.plan or {})
-    changed = find_seedless_run_ids(runs) | set(table.loc[seeds != seeds.min(), "run_id"])
-    plan[IMPORTED] = {**get_import_metadata(runs), WITHOUT_SEED: sorted(changed)}
+    changed = runs.seedless_ids.union(table.loc[seeds != seeds.min(), "run_id"])
+    plan = {IMPORTED: {**(runs.plan or {})[IMPORTED], "without_seed": sorted(changed)}}
     return replace(runs, runs=table.assign(seed=seeds.min()), metrics=runs.metrics.assign(seed=seeds.min()), plan=plan)
 
 
@@ -141,18 +136,11 @@ def _list_missing_trials(sources: Sequence[Runs], table: pd.DataFrame) -> tuple[
 
 
 def _merge_plans(sources: Sequence[Runs]) -> dict[str, Any] | None:
-    """The plan of pooled sweeps. It lists no trials, and only merges what the imports have recorded."""
-    plans = [get_import_metadata(source) for source in sources if is_imported(source)]
-    names = {logged_as: our_name for plan in plans for logged_as, our_name in plan.get("names", {}).items()}
-    warnings = [line for plan in plans for line in plan.get("warnings", ())]
-    benchmarks = {name: key for plan in plans for name, key in plan.get("benchmarks", {}).items()}
-    minor = [key for plan in plans for key in plan.get("minor", ())]
-    merged: dict[str, Any] = {"names": names, "warnings": warnings, "benchmarks": benchmarks, "minor": minor}
-    merged |= {key: next((plan[key] for plan in plans if plan.get(key)), None) for key in ("base", "baseline", "main")}
-    merged["stated"] = {key: metric for plan in plans for key, metric in plan.get("stated", {}).items()}
-    merged["study_files"] = [file for plan in plans for file in plan.get("study_files", ())]
-    merged[WITHOUT_SEED] = sorted({run_id for source in sources for run_id in find_seedless_run_ids(source)})
-    return {IMPORTED: merged} if plans else None
+    """The plan of pooled sweeps. It lists no trials, and has only what the files of other tools declare."""
+    if all(source.are_trials for source in sources):
+        return None
+    seedless = sorted(run_id for source in sources for run_id in source.seedless_ids)
+    return {IMPORTED: merge_declarations([source.declared for source in sources]) | {"without_seed": seedless}}
 
 
 def _drop_base_seed_axis(source: Runs) -> Runs:
@@ -162,8 +150,8 @@ def _drop_base_seed_axis(source: Runs) -> Runs:
 
 
 def _check_same_scale(sources: Sequence[Runs]) -> None:
-    """Raises `ConfigError` if the scales differ. Custom trainers and imported runs have no real scale."""
-    scaled = [source for source in sources if not has_custom_trainer(source) and not is_imported(source)]
+    """Raises `ConfigError` if the scales differ. Other trainers have no real scale."""
+    scaled = [source for source in sources if source.use_minrl_trainer]
     scale_of = {source.sweep: " and ".join(sorted(set(source.runs["scale"].dropna()))) for source in scaled}
     if len(set(scale_of.values())) > 1:
         scales = ", ".join(f"{sweep} is {scale or 'of no recorded scale'}" for sweep, scale in scale_of.items())
@@ -204,9 +192,9 @@ def _fill_missing_settings(sources: Sequence[Runs], axes: tuple[str, ...]) -> li
     filled = []
     for source in sources:
         added = {name: default[name] for name in sorted(settings - set(source.runs.columns))}
-        if has_custom_trainer(source) or is_imported(source):
+        if not source.use_minrl_trainer:
             added = _defaults_for_other_trainer(source, added, axes)
-        if is_imported(source) and BASE_SEED in added:
+        if not source.are_trials and BASE_SEED in added:
             added[BASE_SEED] = _infer_base_seeds(source, sources, added[BASE_SEED])
         filled.append(replace(source, runs=source.runs.assign(**added)) if added else source)
     return filled

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from minrl.analysis.runs import ALL_KEYS, IMPORTED, Runs, drafts
+from minrl.analysis.runs import ALL_KEYS, Runs, drafts
 from minrl.analysis.runs.in_progress import select_end_at_step
 from minrl.analysis.runs.load import ReadProgress
 from minrl.analysis.runs.read_options import ReadOptions
@@ -70,5 +70,4 @@ class ResolvedSources:
 
 def list_stored_import_warnings(sources: Sequence[Runs]) -> list[str]:
     """The warnings that imported runs keep, because they apply to every result."""
-    plans = [(runs.plan or {}).get(IMPORTED) or {} for runs in sources]
-    return list(dict.fromkeys(str(line) for plan in plans for line in plan.get("warnings", ())))
+    return list(dict.fromkeys(str(line) for runs in sources for line in runs.declared.warnings))

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from minrl.analysis.runs import ALL_KEYS, IMPORTED, Runs, has_custom_trainer, is_imported
+from minrl.analysis.runs import ALL_KEYS, IMPORTED, Runs
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.analysis.runs.load import ReadProgress, load_sweep_runs
 from minrl.core.addresses import default_tracking_uri, redact_credentials
@@ -58,7 +58,7 @@ def open_sources(
     sweeps: list[Runs] = []
     for source in sources:
         opened = read_source(source, ALL_KEYS if find_imported_archive(runs_dir, source) else metric_keys)
-        is_foreign = any(runs.unread and (is_imported(runs) or has_custom_trainer(runs)) for runs in opened)
+        is_foreign = any(runs.unread and not runs.use_minrl_trainer for runs in opened)
         sweeps += read_source(source, ALL_KEYS) if is_foreign else opened
     names = [(runs.source, runs.sweep) for runs in sweeps]
     for name in names:

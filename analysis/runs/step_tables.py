@@ -16,7 +16,7 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs, is_imported
+from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, read_extra_table
 from minrl.analysis.runs.evaluations import find_stored_folder
 from minrl.analysis.runs.problems import PROBLEMS_TABLE
@@ -145,13 +145,10 @@ def _iter_table_readers(
         for row in rows:
             stored = find_stored_folder(folder, runs, row["run_id"])
             yield from _iter_indexed_readers(*_index_archive_table(runs.source, modified_ns, runs.sweep, stored), [row])
-    elif is_imported(runs):  # its source is a file or a server of another tool
-        yield from (
-            _iter_indexed_readers(*_index_imported_table(runs.problems), rows)
-            if folder == PROBLEMS_TABLE and runs.problems
-            else ()
-        )
-    elif folder != PROBLEMS_TABLE:
+    elif runs.problems is not None:  # the files were read directly, and have no other tables
+        if folder == PROBLEMS_TABLE:
+            yield from _iter_indexed_readers(*_index_imported_table(runs.problems), rows)
+    elif folder != PROBLEMS_TABLE and runs.source:
         yield from _iter_store_readers(folder, runs, rows)
 
 

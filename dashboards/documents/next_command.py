@@ -5,7 +5,6 @@ from __future__ import annotations
 import shlex
 from pathlib import Path
 
-from minrl.analysis.runs import is_imported
 from minrl.analysis.runs.completeness import get_trial_states
 from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core import keys
@@ -43,7 +42,7 @@ def _find_sweep_file(snapshot: RunsSnapshot, session: DashboardSession) -> str |
         len(session.given) != 1
         or len(session.live_sweep_names) != 1
         or len(snapshot.sources) != 1
-        or is_imported(snapshot.sources[0])
+        or not snapshot.sources[0].are_trials
     ):
         return None
     if "confirms" in (snapshot.sources[0].plan or {}):  # its file is that of the first sweep

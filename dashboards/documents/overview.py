@@ -11,7 +11,7 @@ from minrl.analysis.figures.findings import describe_too_few_runs
 from minrl.analysis.figures.style import assign_series_styles
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.setups import describe_run_setup
 from minrl.dashboards.documents.figure import list_applicable_figures
 from minrl.dashboards.documents.panels import build_health_sections, build_metric_sections
@@ -34,7 +34,7 @@ def overview(session: DashboardSession) -> dict[str, Any]:
     sections, health: title, panels. A panel has metric, title, unit, markers and zero. others: metrics without a panel.
     compared: the panels that have differences.
     x: id, label. against: the default baseline. too_few: a sentence if no variant has enough runs for an interval.
-    single: whether each variant is one imported run. without: parts of views that have nothing to show.
+    single: whether each variant is one run. without: parts of views that have nothing to show.
     """
     snapshot = session.get_snapshot()
     runs = snapshot.displayed_runs
@@ -42,7 +42,7 @@ def overview(session: DashboardSession) -> dict[str, Any]:
     variant_by_cell = runs.runs.drop_duplicates("point").set_index("point")["variant"]
     panel_metrics = {panel["metric"] for section in main_sections for panel in section["panels"]}
     panels = [section["panels"] for section in main_sections]
-    compared_sections = panels[:1] if is_imported(runs) else [section[:NUM_DIFFERENCE_PANELS] for section in panels[:2]]
+    compared_sections = [section[:NUM_DIFFERENCE_PANELS] for section in panels[:2]] if runs.are_trials else panels[:1]
     counts = runs.runs["point"].value_counts()
     health_sections = build_health_sections(runs.logged)
     # The spikes of these metrics must stay visible.
@@ -77,7 +77,7 @@ def overview(session: DashboardSession) -> dict[str, Any]:
         "x": [{"id": str(axis), "label": axis.label} for axis in XAxis if axis.key is None or axis.key in runs.logged],
         "against": snapshot.baseline,
         "too_few": describe_too_few_runs(runs),
-        "single": is_imported(runs) and has_single_runs(runs),
+        "single": has_single_runs(runs),
         "without": [*snapshot.empty_views, *_list_empty_views(snapshot)],
     }
 
@@ -94,7 +94,7 @@ def _choose_smoothing_windows(runs: Runs, metrics: Collection[str]) -> dict[str,
 
 def _list_empty_views(snapshot: RunsSnapshot) -> list[str]:
     runs = snapshot.runs
-    if not is_imported(runs):
+    if runs.are_trials:
         return []
     has_data = dict.fromkeys(("curves", "differences"), not runs.has_one_step)
     has_data |= dict.fromkeys(("board", "claims"), not has_single_runs(runs))

@@ -11,13 +11,13 @@ from minrl.analysis.figures.panels import (
     KL_K3_PANEL,
     MetricPanel,
     choose_training_panel,
-    list_imported_metric_panels,
+    list_result_panels,
     make_held_out_panel,
     select_comparison_panels,
 )
 from minrl.analysis.measures.benchmarks import find_benchmark_metrics
 from minrl.analysis.measures.endpoints import METRIC_PREFIX, PASS_PREFIX, choose_runs_measure, get_endpoint
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.scoring import describe_scored_sample
 from minrl.core import keys
 
@@ -75,10 +75,10 @@ Sections = Mapping[str, Sequence[MetricPanel | None]]
 
 
 def build_metric_sections(runs: Runs, logged: Collection[str]) -> list[dict[str, Any]]:
-    """Groups the panels into sections, first those that compare variants. Imported runs show their table's metrics."""
-    if is_imported(runs):
+    """Groups the panels into sections, first those that compare variants. Runs without a sweep show their table's metrics."""
+    if not runs.are_trials:
         main_panels = [] if runs.has_one_step else select_comparison_panels(runs)
-        others = [panel for panel in list_imported_metric_panels(runs) if main_panels and panel not in main_panels]
+        others = [panel for panel in list_result_panels(runs) if main_panels and panel not in main_panels]
         benchmark_keys = find_benchmark_metrics(runs).values()
         standard_panels = [
             panel for panel in (_make_pass_at_k_panel(logged), LENGTH_PANEL, *GROUP_PANELS) if main_panels and panel

@@ -20,7 +20,7 @@ from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.user_names import apply_user_choices
 from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.measures.endpoints import choose_runs_measure
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, read_archive
 from minrl.analysis.runs.axis_labels import label_by_axes, varies_only_axes
 from minrl.analysis.runs.in_progress import select_end_at_step
@@ -67,7 +67,7 @@ class RunsSnapshot:
     @property
     def displayed_runs(self) -> Runs:
         """The runs of the page. Imported ones have the mean of their benchmarks, and their base model."""
-        return self.comparisons.at_all_values().runs if is_imported(self.runs) else self.runs
+        return self.runs if self.runs.are_trials else self.comparisons.at_all_values().runs
 
     @cached_property
     def baseline(self) -> str:
@@ -107,7 +107,7 @@ class RunsSnapshot:
     def empty_views(self) -> tuple[str, ...]:
         """Views without data. Archives may lack responses, and with a mean score no problem counts as solved."""
         meaningless = () if choose_runs_measure(self.runs).is_share else ("solved",)
-        if not all(runs.source.endswith(ARCHIVE_SUFFIX) or is_imported(runs) for runs in self.sources):
+        if not all(runs.source.endswith(ARCHIVE_SUFFIX) or not runs.are_trials for runs in self.sources):
             return meaningless
         views = {"samples": SAMPLES_FOLDER, "solved": SOLVED_FOLDER}
         return tuple(

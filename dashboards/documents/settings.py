@@ -7,7 +7,6 @@ from typing import Any
 
 import yaml
 
-from minrl.analysis.runs import is_imported
 from minrl.dashboards.documents.session import DashboardSession
 
 # The keys of a sweep file that determine its trials.
@@ -43,7 +42,7 @@ def settings(session: DashboardSession) -> dict[str, Any]:
         "files": [
             {"sweep": source.sweep, "content": _plan_to_sweep_yaml(source.plan)}
             for source in snapshot.sources
-            if source.plan and not is_imported(source)
+            if source.plan and source.are_trials
         ],
     }
 

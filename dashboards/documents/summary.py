@@ -13,7 +13,7 @@ from minrl.analysis.figures.differences import DEFAULT_BASELINE
 from minrl.analysis.figures.result_data import ResultPanel, build_result_figure_data
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.publication.tables.benchmarks import compute_benchmark_scores, format_score_table
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import find_config_mismatch, list_varied_settings
 from minrl.analysis.runs.completeness import RunState
 from minrl.core import keys
@@ -114,7 +114,7 @@ def _describe_picture(panel: ResultPanel, column: ResultColumn | None) -> dict[s
 
 def _describe_other_lengths(runs: Runs, baseline: str) -> dict[str, str]:
     """A heading for each variant that trains for other steps than the baseline, and so is not ranked with the rest."""
-    if is_imported(runs) or "trainer.steps" not in runs.runs:
+    if not runs.are_trials or "trainer.steps" not in runs.runs:
         return {}
     by_variant = runs.runs.groupby("variant", observed=True)["trainer.steps"].max().dropna()
     steps = {str(variant): int(count) for variant, count in by_variant.items()}

@@ -17,7 +17,7 @@ from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.measures.x_axis import parse_budget
 from minrl.analysis.publication.tables import views
 from minrl.analysis.publication.tables.benchmarks import build_benchmark_frame
-from minrl.analysis.runs import Runs, get_import_metadata, slices
+from minrl.analysis.runs import Runs, slices
 from minrl.analysis.runs.axis_labels import any_name_has_axis_value, label_by_axes, varies_only_axes
 from minrl.analysis.runs.axis_rules import list_best_axes
 from minrl.analysis.runs.drafts import require_no_open_questions
@@ -371,8 +371,7 @@ def _resolve_side_names(
 
 
 def _find_study_file_baseline(study: StudyRuns) -> str | None:
-    plans = map(get_import_metadata, study._sources)
-    return next((str(plan["baseline"]) for plan in plans if "study_files" in plan and plan.get("baseline")), None)
+    return next(filter(None, (runs.declared.chosen_baseline for runs in study._sources)), None)
 
 
 def _require_unambiguous_runs(

@@ -23,7 +23,7 @@ from minrl.analysis.figures.needs import CurveFigure
 from minrl.analysis.figures.style import is_built_in_variant
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.curves import compute_mean_curves
-from minrl.analysis.runs import is_imported, slices
+from minrl.analysis.runs import slices
 from minrl.api.arguments import as_string_list, parse_x_axis
 from minrl.api.shown import Html, NoFigure
 from minrl.api.study_runs import StudyRuns
@@ -58,7 +58,7 @@ def curves(study: StudyRuns, metric: str, x: str = "step", window: int = 1, agai
         ['point', 'key', 'x', 'mean', 'low', 'high', 'seeds']
     """
     runs = study._pooled
-    if is_imported(runs) and (against is not None or metric == BENCHMARK_MEAN):
+    if not runs.are_trials and (against is not None or metric == BENCHMARK_MEAN):
         # These have the base model and the mean of benchmarks.
         runs = Comparisons(study._sources, warns=True).at_all_values().runs
     key, axis = require_logged_metric(runs, metric), parse_x_axis(x)

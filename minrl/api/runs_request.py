@@ -8,7 +8,7 @@ from pathlib import Path
 
 from minrl.analysis.compare.user_names import filter_by_seeds
 from minrl.analysis.measures.outcomes import has_single_runs
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.completeness import describe_unfinished_trials
 from minrl.analysis.runs.frames import SYSTEM_TEXT
 from minrl.analysis.runs.read_options import ReadOptions
@@ -69,7 +69,7 @@ def filter_runs_by_seeds(sweeps: Sequence[Runs], seeds: str | None, notes: NoteL
 
 def describe_incomplete_sweeps(sweeps: Sequence[Runs]) -> list[str]:
     """A line for each sweep that lacks trials. Single imported runs have no seeds to name; tables mark their rows."""
-    lines = (describe_unfinished_trials(runs) for runs in sweeps if not (is_imported(runs) and has_single_runs(runs)))
+    lines = (describe_unfinished_trials(runs) for runs in sweeps if runs.are_trials or not has_single_runs(runs))
     return [line for line in lines if line is not None]
 
 

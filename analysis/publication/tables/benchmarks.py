@@ -26,7 +26,7 @@ from minrl.analysis.publication.tables.final_scores import (
     compute_final_scores,
     has_final_base_evaluation,
 )
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import list_used_axis_values
 from minrl.analysis.runs.untrained import has_untrained
 from minrl.core import keys
@@ -125,7 +125,7 @@ def format_score_table(
     sets = dict(zip(table["set"], table["k"], strict=True))
     against = next((entry.difference.against for entry in ranked.values()), "")
     mean_column = next((name for _, name in ranked), None)
-    has_runs = not is_imported(runs) or bool(table["runs"].max() > 1 or table["not_complete"].any())
+    has_runs = bool(table["runs"].max() > 1 or table["not_complete"].any())
     has_stars = any(entry.difference.is_tested for entry in ranked.values())
     rows = []
     for (method, grid_cell), method_rows in table.groupby(["method", "point"], sort=False):
@@ -143,7 +143,7 @@ def format_score_table(
         if has_runs:
             row.append(_format_run_count(method_rows))
         rows.append(row)
-    with_k = not is_imported(runs) or len({k for name, k in sets.items() if name != mean_column} - {0}) > 1
+    with_k = runs.use_minrl_trainer or len({k for name, k in sets.items() if name != mean_column} - {0}) > 1
     head = [_format_column_heading(name, k if with_k and name != mean_column else 0, runs) for name, k in sets.items()]
     if mean_column is not None and with_difference:
         head.append(add_table_unit(f"{mean_column} minus {against}", next(iter(ranked.values())).difference))
@@ -156,7 +156,7 @@ def format_score_table(
 
 
 def _format_column_heading(name: str, k: int, runs: Runs) -> str:
-    return (name if is_imported(runs) else name.replace("_", " ")) + (f", average@{k}" if k else "")
+    return (name.replace("_", " ") if runs.use_minrl_trainer else name) + (f", average@{k}" if k else "")
 
 
 def _build_table_note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool, with_difference: bool) -> str:

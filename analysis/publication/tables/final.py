@@ -6,7 +6,7 @@ import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.figures.differences import choose_baseline
-from minrl.analysis.figures.findings import list_imported_run_notes
+from minrl.analysis.figures.findings import list_comparison_notes
 from minrl.analysis.figures.paper import ARXIV, TABLE_1_SETS, read_paper_table_1
 from minrl.analysis.measures.benchmarks import find_benchmark_metrics
 from minrl.analysis.measures.endpoints import choose_runs_measure
@@ -14,7 +14,7 @@ from minrl.analysis.measures.number_format import format_share_in_points
 from minrl.analysis.measures.outcomes import find_end_accuracy_keys, find_held_out_keys
 from minrl.analysis.publication.tables.benchmarks import compute_benchmark_differences, format_score_table
 from minrl.analysis.publication.tables.final_scores import compute_final_scores, has_final_base_evaluation
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import has_base_model_per_seed, list_base_seeds
 from minrl.analysis.runs.setups import describe_run_setup, format_setup_columns, list_run_setups
 from minrl.analysis.runs.tuning import has_tuning_runs
@@ -36,7 +36,7 @@ def add_model_and_task_columns(table: pd.DataFrame, runs: Runs) -> pd.DataFrame:
 def render_final_scores_markdown(runs: Runs, paper: bool = True, against: str | None = None) -> str:
     """`compute_final_scores` as GitHub-flavoured Markdown, with mean ± half of the interval.
 
-    paper: the paper's table 1 follows, except for imported runs. against: the baseline for the stars of benchmarks.
+    paper: the paper's table 1 follows, for minrl's trainer. against: the baseline for the stars of benchmarks.
     """
     table = compute_final_scores(runs)
     if table.empty:
@@ -49,16 +49,16 @@ def render_final_scores_markdown(runs: Runs, paper: bool = True, against: str | 
         compute_benchmark_differences(Comparisons([runs], checks=False).at_all_values(), against) if is_tested else {},
     )
     measure = choose_runs_measure(runs)
-    lines = format_markdown_header(runs, "scores at the end" if is_imported(runs) else measure.name)
+    lines = format_markdown_header(runs, measure.name if runs.use_minrl_trainer else "scores at the end")
     lines.append(TextTable(text.head, text.rows, "lr").markdown())
-    lines += ["", escape_markdown(text.note) if is_imported(runs) else text.note]
-    lines += [escape_markdown(f"{line}.") for line in list_imported_run_notes(runs, against)]
+    lines += ["", escape_markdown(text.note)]
+    lines += [escape_markdown(f"{line}.") for line in list_comparison_notes(runs, against)]
     base_seeds = list_base_seeds(runs)
     if len(base_seeds) > 1:
         generalizes = has_base_model_per_seed(runs) or len(base_seeds) >= MIN_BASES_FOR_RECIPE
         scope = "any base model trained the same way" if generalizes else "these base models"
         lines.append(f"The runs start from {len(base_seeds)} base models. The intervals apply to {scope}.")
-    has_paper_table = paper and measure.is_share and not is_imported(runs)
+    has_paper_table = paper and measure.is_share and runs.use_minrl_trainer
     return "\n".join(lines) + "\n" + (f"\n{_render_paper_table_1()}" if has_paper_table else "")
 
 

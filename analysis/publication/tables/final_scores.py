@@ -30,7 +30,7 @@ from minrl.analysis.measures.outcomes import (
     read_step_0_values,
 )
 from minrl.analysis.measures.statuses import describe_incomplete_cells
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.untrained import read_base_evaluation
 from minrl.analysis.statistics.intervals import t_interval
 from minrl.core import keys
@@ -77,9 +77,7 @@ def compute_final_scores(runs: Runs, histories: RunHistories | None = None) -> p
         final = _elementwise_mean([compute_late_means(runs, key, histories) for key in set_keys.end]).set_axis(
             pd.Index(list_base_seed_per_run(runs))
         )
-        values = (
-            {} if base or (is_imported(runs) and runs.has_one_step) else _base_scores_by_architecture(runs, base_keys)
-        )
+        values = {} if base or runs.has_one_step else _base_scores_by_architecture(runs, base_keys)
         status_notes = describe_incomplete_cells(
             runs, get_endpoint(METRIC_PREFIX + (set_keys.end[0] if len(set_keys.end) == 1 else BENCHMARK_MEAN))
         )
@@ -96,7 +94,7 @@ def compute_final_scores(runs: Runs, histories: RunHistories | None = None) -> p
             k = _parse_common_k(set_keys.end if cell else base_keys)
             rows.append((method, cell, name, k, mean, low, high, n, status_notes.get(cell, "")))
     table = pd.DataFrame(rows, columns=COLUMNS)
-    if is_imported(runs) and table.loc[table["point"] == "", "mean"].isna().all():
+    if not runs.use_minrl_trainer and table.loc[table["point"] == "", "mean"].isna().all():
         return table[table["point"] != ""].reset_index(drop=True)
     return table
 
@@ -122,7 +120,7 @@ def _find_keys_by_set(runs: Runs) -> dict[str, _HeldOutSetKeys]:
     if not benchmark_keys:
         main = (
             [get_endpoint(name).key for name in choose_primary_endpoints(runs)]
-            if is_imported(runs) and not held_out
+            if not runs.use_minrl_trainer and not held_out
             else []
         )
         return held_out | {key: _HeldOutSetKeys([key], [key]) for key in main if key in runs.logged}

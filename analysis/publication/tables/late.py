@@ -7,16 +7,15 @@ from collections.abc import Mapping
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.figures.caption import is_single_run_import
 from minrl.analysis.figures.differences import choose_baseline
-from minrl.analysis.figures.findings import list_imported_run_notes
-from minrl.analysis.figures.panels import list_imported_metric_panels
+from minrl.analysis.figures.findings import list_comparison_notes
+from minrl.analysis.figures.panels import list_result_panels
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.endpoints import HELD_OUT_PREFIX, METRIC_PREFIX, choose_runs_measure, get_endpoint
 from minrl.analysis.measures.number_format import LARGE_SCALE, TINY_SCALE, compute_display_scale, format_metric_value
-from minrl.analysis.measures.outcomes import compute_late_means
+from minrl.analysis.measures.outcomes import compute_late_means, has_single_runs
 from minrl.analysis.measures.statuses import describe_incomplete_cells
-from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED, has_base_model_per_seed, list_base_seeds
 from minrl.analysis.runs.scoring import list_scored_sample_notes
 from minrl.analysis.runs.setups import describe_table_setup
@@ -82,12 +81,10 @@ def _get_metric_headings(runs: Runs) -> dict[str, str]:
     if not measure.is_share:
         held_out = {key: measure.late_name for key in logged if key == CURVE + measure.metric}
     standard = held_out | {key: heading for key, heading in headings.items() if key in logged}
-    if not is_imported(runs):
+    if runs.use_minrl_trainer:
         return standard
     imported = {
-        panel.key: escape_markdown(panel.title)
-        for panel in list_imported_metric_panels(runs)
-        if panel.key != BENCHMARK_MEAN
+        panel.key: escape_markdown(panel.title) for panel in list_result_panels(runs) if panel.key != BENCHMARK_MEAN
     }
     return imported | standard
 
@@ -97,14 +94,14 @@ def build_late_means_report(runs: Runs) -> tuple[str, pd.DataFrame]:
     headings = _get_metric_headings(runs)
     tables = {key: tabulate_late_means(runs, key) for key in headings}
     description = describe_table_setup(runs.runs)
-    title = "scores" if is_imported(runs) and runs.has_one_step else "means over the last quarter of the steps"
+    title = "scores" if runs.has_one_step else "means over the last quarter of the steps"
     text = [f"# {runs.sweep}: {title}"]
     if description:
         text.append(f"Runs of {description}.")
     text += [f"{note}." for note in list_scored_sample_notes(runs)]
-    text += [escape_markdown(f"{line}.") for line in list_imported_run_notes(runs, choose_baseline(runs))]
+    text += [escape_markdown(f"{line}.") for line in list_comparison_notes(runs, choose_baseline(runs))]
     marked = {key: describe_incomplete_cells(runs, get_endpoint(METRIC_PREFIX + key)) for key in tables}
-    is_single = is_single_run_import(runs)
+    is_single = has_single_runs(runs)
     for key, heading in headings.items():
         table = tables[key][["mean"]].rename(columns={"mean": "value"}) if is_single else tables[key]
         is_share = get_endpoint(METRIC_PREFIX + key).is_share

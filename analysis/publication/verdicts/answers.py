@@ -33,7 +33,7 @@ from minrl.analysis.measures.end_scores import FINAL_EVAL_ENDPOINTS
 from minrl.analysis.measures.endpoints import SHARE
 from minrl.analysis.measures.headlines import choose_headline_endpoints
 from minrl.analysis.publication.verdicts.page import render_badge, render_notebook_fragment, sentence_to_html
-from minrl.analysis.runs import Runs, has_custom_trainer, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.method_settings import format_variant_line
 from minrl.analysis.runs.methods import MethodMatches, find_methods
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
@@ -239,7 +239,7 @@ def _render_missing_methods(matches: MethodMatches, methods: Sequence[str], runs
     notes = [text for method, text in {**matches.questions, **matches.caveats}.items() if method in methods]
     html = "".join(f"<p>{sentence_to_html(f'{note[0].upper()}{note[1:]}')}.</p>" for note in notes)
     lines = [f"  {format_variant_line(method)}" for method in matches.absent if method in methods]
-    if not lines or is_imported(runs) or has_custom_trainer(runs):
+    if not lines or not runs.use_minrl_trainer:
         return html
     block = escape("\n".join(lines))
     advice = "For the other comparisons, add these lines to the <code>variants</code> of the sweep file:"

@@ -17,7 +17,6 @@ from minrl.analysis.claims.confirmations import (
     parse_claim_ids,
     strip_confirmation_suffix,
 )
-from minrl.analysis.runs import has_custom_trainer, is_imported
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.analysis.runs.source import open_source
 from minrl.analysis.statistics.means import MIN_UNITS
@@ -68,7 +67,7 @@ def read_spec_from_archive(archive: str, runs_dir: Path) -> SweepSpec:
     """
     runs = open_source(archive, runs_dir, metric_keys=(keys.REWARD_ACCURACY,))
     required_keys = ("scale", "overrides", "variants", "axes", "seeds")
-    if is_imported(runs) or has_custom_trainer(runs) or runs.plan is None or not runs.plan.keys() >= set(required_keys):
+    if not runs.use_minrl_trainer or runs.plan is None or not runs.plan.keys() >= set(required_keys):
         raise ConfigError(f"{archive} does not record how to train its runs: give the sweep file")
     content = {key: runs.plan[key] for key in (*required_keys, "tuned") if runs.plan.get(key)}
     content[keys.EVALUATIONS] = {

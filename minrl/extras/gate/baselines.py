@@ -32,11 +32,10 @@ from minrl.analysis.measures.evaluation_settings import (
     is_training_length,
 )
 from minrl.analysis.measures.headlines import choose_primary_endpoints, choose_table_endpoints, is_measured_by
-from minrl.analysis.measures.metric_aliases import map_imported_metric_names
 from minrl.analysis.measures.name_words import is_result_metric
 from minrl.analysis.measures.number_format import format_metric_value
 from minrl.analysis.measures.statuses import FAILED_STATUSES, CompletionStatus, find_run_statuses
-from minrl.analysis.runs import Runs, find_seedless_run_ids, get_import_metadata, has_custom_trainer, is_imported
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED, list_base_seeds
 from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core import keys, run_score
@@ -80,15 +79,16 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
     saved_keys = _choose_metrics(comparisons, runs, endpoints)
     first_run = read_provenance(runs)[runs.runs["run_id"].iloc[0]]
     settings = _find_shared_settings(runs)
-    names = map_imported_metric_names([source for source in comparisons.sources if variant in source.variants])
+    sources = (source for source in comparisons.sources if variant in source.variants)
+    names = {original: name for source in sources for original, name in source.declared.names.items()}
     content = {
         "format": BASELINE_FORMAT,
         "version": BASELINE_VERSION,
         "from": f"{variant} of {runs.sweep}",
         **{name: next(iter(runs.runs[name].dropna()), None) for name in BASELINE_SETUP_COLUMNS if name in runs.runs},
         "names": {original: minrl_name for original, minrl_name in names.items() if minrl_name in saved_keys},
-        "benchmarks": get_import_metadata(runs).get("benchmarks", {}),
-        **{key: value for key in _STUDY_FILE_KEYS if (value := get_import_metadata(runs).get(key))},
+        "benchmarks": runs.declared.benchmarks,
+        **{key: value for key in _STUDY_FILE_KEYS if (value := getattr(runs.declared, key))},
         "only_benchmark": first_run.only_benchmark,
         "had_training_logs": first_run.had_training_logs or has_training_logs(runs),
         "settings": settings,
@@ -116,7 +116,7 @@ def _choose_metrics(comparisons: Comparisons, runs: Runs, endpoints: Sequence[st
     if not comparisons.collapses.by_run.keys().isdisjoint(runs.runs["run_id"]):  # any score may show the collapse
         shown += choose_table_endpoints(runs)
     needed = {key for key in runs.logged if is_measured_by(key, shown)}
-    if is_imported(runs) or has_custom_trainer(runs):
+    if not runs.use_minrl_trainer:
         logged_as = {original for original, minrl_name in comparisons.names.items() if minrl_name in needed}
         needed |= set(filter(is_result_metric, find_other_benchmarks(needed | logged_as, runs.logged)))
         needed |= {part for key in needed for part in find_reward_components(key, runs.logged)}
@@ -204,7 +204,7 @@ def _build_run_record(
     optional = {"status": recorded.reported, "averaged": recorded.is_averaged, "settings": settings}
     extra_fields |= {name: value for name, value in optional.items() if value}
     return {
-        "seed": None if row["run_id"] in find_seedless_run_ids(runs) else int(row["seed"]),
+        "seed": None if row["run_id"] in runs.seedless_ids else int(row["seed"]),
         **extra_fields,
         "metrics": curves,
     }

@@ -13,7 +13,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
-from minrl.analysis.runs import UNTRAINED_SUFFIX, WITHOUT_SEED, Runs
+from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.runs.frames import build_metric_table, build_run_table
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.stores import StoredRun
@@ -106,7 +106,7 @@ def build_imported_study(
     """Builds the study. The run table keeps `settings`. plan: what else every command must know."""
     table, axes = build_run_table([_to_stored_run(name, cell, settings) for cell in cells])
     if numbered := sorted(cell.run_id for cell in cells if not cell.has_seed and not cell.is_reference):
-        plan = {**plan, WITHOUT_SEED: numbered}
+        plan = {**plan, "without_seed": numbered}
     return ImportedStudy(name, cells, names, table, axes, {"imported": {"names": dict(names), **plan}})
 
 

@@ -41,7 +41,7 @@ def test_held_out_count_reaches_captions_and_archives(empty_store: Store, tmp_pa
     runs = load_sweep_runs(store.uri, "counted")
     runs = replace(runs, runs=runs.runs.assign(task="parity:Parity", model="qwen"))
     assert build_caption(runs).startswith(
-        "Sweep counted (scale tiny): qwen; parity:Parity, 40 held-out problems. One seed (0)."
+        "Sweep counted (scale tiny): qwen; parity:Parity, 40 held-out problems. Single runs, without repeats."
     )
     assert build_setup_columns(runs.runs) == {"model": "qwen", "task": "parity:Parity", "heldout_problems": "40"}
     write_archive(tmp_path / "a.zip", [load_sweep_runs(store.uri, "counted")])

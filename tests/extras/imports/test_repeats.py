@@ -7,7 +7,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from minrl.analysis.runs import Runs, find_seedless_run_ids
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.pool import pool_sweeps
@@ -23,7 +23,7 @@ def logs(*names: str) -> dict[str, str]:
 
 def made_up(runs: Runs) -> list[str]:
     """The variant of each run without a recorded seed."""
-    return sorted(runs.runs.loc[runs.runs["run_id"].isin(find_seedless_run_ids(runs)), "variant"])
+    return sorted(runs.runs.loc[runs.runs["run_id"].isin(runs.seedless_ids), "variant"])
 
 
 def test_made_up_seeds_stay_known_after_storing_pooling_and_archiving(tmp_path: Path):
@@ -37,7 +37,7 @@ def test_made_up_seeds_stay_known_after_storing_pooling_and_archiving(tmp_path: 
     write_archive(tmp_path / "both.zip", [pooled])
     for runs in (pooled, *read_archive(tmp_path / "both.zip")):
         assert made_up(runs) == ["dapo", "ppo", "ppo", "rloo", "rloo"]
-    assert find_seedless_run_ids(pooled.select(["grpo"])) == set()
+    assert pooled.select(["grpo"]).seedless_ids == set()
 
 
 def test_a_seed_that_pooling_changes_is_made_up(tmp_path: Path):
