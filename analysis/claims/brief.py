@@ -14,7 +14,6 @@ from minrl.analysis.claims.outlook import format_claim_ids, format_in_unit
 from minrl.analysis.claims.sentences import (
     describe_confirmation,
     describe_doubt,
-    describe_early_end_effect,
     describe_no_learning,
     format_supported_count,
     note_skewed_differences,
@@ -162,7 +161,7 @@ def _iter_verdict_caveats(verdict: ClaimVerdict) -> Iterator[str]:
     yield from note_skewed_differences(verdict)
     all_notes = (note for finding in verdict.findings for note in finding.pairs.notes)
     notes = exclude_note_kinds(all_notes, *RUN_NOTE_KINDS, NoteKind.skipped_updates)  # one line has those of all claims
-    yield from (f"{line}." for line in (*notes, describe_early_end_effect(verdict)) if line)
+    yield from (f"{line}." for line in notes)
     if verdict.deciding.bases_differ is not None:
         yield "the difference varies between base models."
     budgets: dict[str, list[str]] = {}

@@ -24,7 +24,6 @@ from minrl.analysis.claims.roles import assign_roles, report_doubtful_roles
 from minrl.analysis.claims.sensitivity import restrict_to_axis_value, with_axis_value_verdicts
 from minrl.analysis.claims.study_size import (
     estimate_sample_size_range,
-    with_reevaluated_sample_size,
     with_width_breakdowns,
 )
 from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict, list_test_estimates
@@ -102,9 +101,7 @@ def with_next_steps(
     findings = [finding for verdict in verdicts for finding in (*verdict.findings, *verdict.beside) if finding.measured]
     for endpoint in dict.fromkeys(finding.request.endpoint for finding in findings):
         widths.read(endpoint, [finding.pairs for finding in findings if finding.request.endpoint == endpoint])
-    return with_outlooks(
-        [with_reevaluated_sample_size(with_width_breakdowns(verdict, widths), advice) for verdict in verdicts], advice
-    )
+    return with_outlooks([with_width_breakdowns(verdict, widths) for verdict in verdicts], advice)
 
 
 def parse_inference_scope(about: str | None) -> InferenceScope | None:
@@ -167,15 +164,7 @@ def evaluate_claims(
             with_axis_value_verdicts(verdict, axis, [(value, others[row]) for value, others in at_values])
             for row, verdict in enumerate(verdicts)
         ]
-    if not pooled.runs["state"].isin(keys.ENDED_EARLY).any():
-        return verdicts
-    with_zeros = _compute_verdicts(
-        replace(tester, options=replace(options, after_stop="zero")), family_sizes, catalogue
-    )
-    return [
-        replace(verdict, without_carrying=other.status) if other.status is not verdict.status else verdict
-        for verdict, other in zip(verdicts, with_zeros, strict=True)
-    ]
+    return verdicts
 
 
 def _select_claims(

@@ -59,20 +59,11 @@ def explain_verdict(verdict: ClaimVerdict) -> str:
             "It varies between base models, with a standard deviation of "
             f"{_format_magnitude(heterogeneity.sd, deciding)}."
         )
-    if describe_early_end_effect(verdict):
-        parts.append(f"This {describe_early_end_effect(verdict)}.")
     parts += describe_budget_verdicts(verdict)
     for axis, statuses in verdict.by_value.items():
         opening = "If all variants share one value, it" if axis in verdict.tuned else "It"
         parts.append(f"{opening} holds at {format_supported_count(statuses)} values of {axis}.")
     return " ".join(parts)
-
-
-def describe_early_end_effect(verdict: ClaimVerdict) -> str:
-    """How the verdict depends on runs that ended early; "" if it does not."""
-    if verdict.without_carrying is None:
-        return ""
-    return f"depends on runs that ended early: with accuracy 0 after their end, it is {verdict.without_carrying}"
 
 
 def format_supported_count(statuses: Mapping[str, ClaimStatus]) -> str:

@@ -11,11 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Any
 
-import pandas as pd
-
-from minrl.analysis.claims.advice import CommandAdvisor
 from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict
 from minrl.analysis.compare.estimator import is_interim_look
 from minrl.analysis.compare.interval_width import REEVALUATION_K, WidthAnalyzer
@@ -30,7 +26,6 @@ from minrl.analysis.statistics.power import (
     sample_size_for_known_sd,
     sd_upper_bound,
 )
-from minrl.core import keys
 
 CANDIDATE_K = (4, 16, REEVALUATION_K, 256)  # responses to each problem
 # Endpoints that `minrl reevaluate` makes more precise.
@@ -131,7 +126,7 @@ def _alpha_per_look(estimate: MeanEstimate, n: int, alpha: float) -> float:
 class SeedPlan:
     """A number of seeds and an evaluation size, with the time that they take.
 
-    seconds: for training the new seeds and for evaluating all seeds. responses: 0 without another evaluation.
+    seconds: for training and evaluating the seeds. responses: to each problem.
     """
 
     seconds: float
@@ -139,99 +134,29 @@ class SeedPlan:
     responses: int
 
 
-def with_reevaluated_sample_size(verdict: ClaimVerdict, advice: CommandAdvisor) -> ClaimVerdict:
-    """Adds the sample size that the claim needs with a more precise evaluation, if that takes less time."""
-    source = (
-        None
-        if verdict.needed is None or verdict.is_interim or verdict.unfinished
-        else advice.find_extendable_sweep(verdict)
-    )
-    best = None if source is None else min(_list_seed_plans(verdict, source, advice.cost(source)), default=None)
-    return replace(verdict, needed_if_reevaluated=best.units) if best and best.responses else verdict
-
-
-def _list_seed_plans(verdict: ClaimVerdict, source: Runs, cost: SeedCost) -> list[SeedPlan]:
-    """The possible plans, each with enough seeds for a power of 80%."""
-    pairs = zip(verdict.claim.tests, verdict.findings, strict=True)
-    improved = [finding.width for test, finding in pairs if test.endpoint in REEVALUATED_ENDPOINTS]
-    sizes = [0]
-    if any(improved) and not has_custom_trainer(source):
-        offered = CANDIDATE_K if cost.response else (REEVALUATION_K,)
-        sizes.extend(offered)
-    earlier = source.runs["seed"].nunique()  # `minrl reevaluate` evaluates the earlier seeds, too
-    return [plan for responses in sizes if (plan := build_seed_plan(responses, verdict, source, cost, earlier))]
-
-
-def build_seed_plan(
-    responses: int, verdict: ClaimVerdict, source: Runs, cost: SeedCost, earlier: int = 0
-) -> SeedPlan | None:
-    """The plan with so many responses to each problem; 0 without another evaluation. None as in `plan_sample_size`.
-
-    earlier: the number of seeds that are only evaluated again.
-    """
-    k_by_test = [responses if test.endpoint in REEVALUATED_ENDPOINTS else 0 for test in verdict.claim.tests]
+def build_seed_plan(responses: int, verdict: ClaimVerdict, cost: SeedCost) -> SeedPlan | None:
+    """The plan with so many responses to each problem. None as in `plan_sample_size`."""
     noise = [
-        _forecast_evaluation_noise(finding, source, k, cost.problems)
-        for finding, k in zip(verdict.findings, k_by_test, strict=True)
+        _forecast_evaluation_noise(finding, responses, cost.problems)
+        if test.endpoint in REEVALUATED_ENDPOINTS
+        else EvaluationNoise()
+        for test, finding in zip(verdict.claim.tests, verdict.findings, strict=True)
     ]
     units = plan_sample_size(verdict.findings, verdict.level, noise)
     if units is None:
         return None
-    return SeedPlan(cost.training * units + cost.response * responses * (units + earlier), units, responses)
+    return SeedPlan((cost.training + cost.response * responses) * units, units, responses)
 
 
-def _forecast_evaluation_noise(finding: ClaimFinding, source: Runs, responses: int, problems: float) -> EvaluationNoise:
-    """The evaluation noise of new units.
-
-    responses: to each problem in another evaluation, 0 without one. problems: the task's held-out ones, 0 if unknown.
-    """
+def _forecast_evaluation_noise(finding: ClaimFinding, responses: int, problems: float) -> EvaluationNoise:
+    """The evaluation noise of new units, with so many responses to each of so many problems (0: as now)."""
     if finding.width is None or finding.measured is None:
         return EvaluationNoise()
     parts = finding.width.parts
-    used = _EvaluationSize(finding.width.responses, finding.width.problems)
-    if responses:
-        new = _EvaluationSize(responses, problems or used.problems)
-    else:
-        new = used if finding.request.endpoint == "score" else _get_configured_eval_size(source, used, problems)
-        if finding.request.endpoint == "final_score" and keys.AVERAGE_POWER in source.logged:
-            last_weights_k = _float_or_zero(source.runs.iloc[0].get("evaluation.last_weights_k"))
-            new = _EvaluationSize(min(new.responses, last_weights_k or new.responses), new.problems)
+    problem_ratio = finding.width.problems / (problems or finding.width.problems)
     variance = parts.responses + parts.problems
-    remaining = (
-        parts.responses * used.total_responses / new.total_responses + parts.problems * used.problems / new.problems
-    )
+    remaining = (parts.responses * finding.width.responses / responses + parts.problems) * problem_ratio
     return EvaluationNoise(variance * finding.measured.estimate.n, remaining / variance if variance else 1.0)
-
-
-@dataclass(frozen=True)
-class _EvaluationSize:
-    """The evaluations behind an accuracy."""
-
-    responses: float  # to each problem
-    problems: float
-
-    @property
-    def total_responses(self) -> float:
-        return self.responses * self.problems
-
-
-def _get_configured_eval_size(source: Runs, used: _EvaluationSize, problems: float) -> _EvaluationSize:
-    """The evaluations behind the final accuracy of a new run, before `minrl reevaluate`; `used` if unknown."""
-    names = ("evaluation.final_k", "evaluation.final_problems", "evaluation.k", "evaluation.every", "trainer.steps")
-    first_run = source.runs.iloc[0]
-    final_k, final_problems, k, every, steps = (_float_or_zero(first_run.get(name)) for name in names)
-    if final_k:
-        available = problems or used.problems
-        return _EvaluationSize(final_k, min(final_problems or available, available))
-    num_late_evaluations = steps // every - (1 - keys.LATE_SHARE) * steps // every if every else 0
-    return _EvaluationSize(
-        k * num_late_evaluations or used.responses, _float_or_zero(first_run.get("heldout")) or used.problems
-    )
-
-
-def _float_or_zero(value: Any) -> float:
-    """A setting as a number; 0 if it is missing or null."""
-    return 0.0 if pd.isna(value) else float(value)
 
 
 def with_width_breakdowns(verdict: ClaimVerdict, widths: WidthAnalyzer) -> ClaimVerdict:

@@ -192,13 +192,10 @@ class _TestedRuns:
 class _Sensitivity:
     """The verdicts that other ways of comparing the runs give.
 
-    without_carrying: the verdict if diverged and stopped runs have accuracy 0 after their end, if it differs. The claim
-    then depends on runs that ended early.
     at_budgets: the verdicts at other budgets that differ from this one (`analysis.claims.budgets`).
     by_value: the verdicts at each value of each axis that the claim does not name (`analysis.claims.sensitivity`).
     """
 
-    without_carrying: ClaimStatus | None = None
     at_budgets: Mapping[XAxis, ClaimVerdict] = field(default_factory=dict)
     by_value: Mapping[str, Mapping[str, ClaimStatus]] = field(default_factory=dict)
 
@@ -212,8 +209,8 @@ class _NextRuns:
     unfinished: the claim is undecided and its sweep has trials left. `more_seeds` then resumes the sweep.
     outlook: what more seeds would add to an undecided claim (`analysis.claims.outlook`).
     needed: how many units a study needs to find the smallest relevant difference, by the observed spread and by its
-    upper bound. None if 10,000 are not enough or the spread is unknown. needed_if_reevaluated: the same with a more
-    precise evaluation, if that takes less time. Both are only for files: readers get `outlook`.
+    upper bound. None if 10,000 are not enough or the spread is unknown. It is only for files: readers
+    get `outlook`.
     """
 
     to_run: str = ""
@@ -222,7 +219,6 @@ class _NextRuns:
     unfinished: bool = False
     outlook: SeedOutlook | None = None
     needed: tuple[int, int] | None = None
-    needed_if_reevaluated: int | None = None
 
 
 # A dataclass takes the fields of its last base class first.

@@ -234,7 +234,7 @@ def describe_hidden_metrics(
 ) -> str | None:
     """One line with the metrics that these endpoints do not measure, by the names that they were logged under."""
     runs = comparisons.runs
-    logged_as = {minrl_name: name for name, minrl_name in comparisons.names.items()}
+    logged_as = {minrl_name: name for name, minrl_name in comparisons.runs.declared.names.items()}
     shown = [*endpoints, BENCHMARK_MEAN]
     hidden = [
         logged_as.get(key, key) for key in (*runs.logged, *runs.unread) if not headlines.is_measured_by(key, shown)

@@ -36,6 +36,7 @@ from minrl.analysis.compare.subtract import compute_unit_differences, with_commo
 from minrl.analysis.compare.unit_differences import UnitDifferences, average_side
 from minrl.analysis.measures.benchmarks import (
     BENCHMARK_MEAN,
+    define_benchmark_mean,
     find_benchmark_metrics,
     find_final_benchmark_metrics,
     find_untrained_variant,
@@ -55,11 +56,9 @@ from minrl.analysis.measures.endpoints import (
     ENDPOINTS,
     LATE,
     LOG_RATIO,
-    SHARE,
     Endpoint,
     choose_runs_measure,
     get_endpoint,
-    late_mean,
     name_k_of_pass,
     with_declared_unit,
 )
@@ -183,7 +182,6 @@ class Comparisons:
         self.unpaired = unpaired
         self.budget = self._require_logged_budget(budget)
         self.looks = get_planned_looks(sources)
-        self.names = runs.declared.names
         self._varied_settings = list_varied_settings(sources)
         self._widths = WidthAnalyzer(sources)
         self._resolved_names: dict[str, str] = {}
@@ -371,7 +369,7 @@ class Comparisons:
         if endpoint not in ENDPOINTS and not is_logged(endpoint, runs.logged) and not is_mean:
             if endpoint in PAIR_ENDPOINTS:
                 raise ConfigError(f"{endpoint!r} has no value for a single run: test it in a claims file")
-            known_names = [*ENDPOINTS, *runs.logged, *METRIC_ALIASES, *self.names, *self.benchmarks]
+            known_names = [*ENDPOINTS, *runs.logged, *METRIC_ALIASES, *runs.declared.names, *self.benchmarks]
             suggestion = did_you_mean(endpoint, known_names, most=3)
             hint = f"{suggestion}; endpoints: {', '.join(ENDPOINTS)}"
             raise ConfigError(f"{endpoint!r} is neither an endpoint nor a metric of these runs{hint}")
@@ -391,11 +389,8 @@ class Comparisons:
 
     def _build_benchmark_mean(self) -> Endpoint:
         parts = tuple(self.benchmarks.values())
-        unit = SHARE if all(get_endpoint(key).is_share for key in parts) else ""
-        is_mean_score = all(get_endpoint(key, self.measure).is_mean_score for key in parts)
-        return Endpoint("", unit, BENCHMARK_MEAN, late_mean, parts, is_mean_score=is_mean_score).with_description(
-            *label_end_metric(parts[0], f"mean of {len(parts)} benchmarks")
-        )
+        description = label_end_metric(parts[0], f"mean of {len(parts)} benchmarks")
+        return define_benchmark_mean(parts, self.measure).with_description(*description)
 
     def difference(self, of: Side, against: Side, endpoint: str) -> PairedDifference:
         """Like `compare_variants`, but raises `NoPairError` if no unit has both variants measured."""

@@ -91,7 +91,11 @@ def _find_point_size(definition: Endpoint, metric: str, values: Iterable[float])
         return 0.01
     if definition.unit or definition.is_mean_score or not is_accuracy(classify_metric(get_endpoint(metric).key)):
         return None
-    largest = _find_largest(values)
+    return infer_point_size(metric, _find_largest(values))
+
+
+def infer_point_size(metric: str, largest: float) -> float | None:
+    """The size of one point of an accuracy without a unit, by its largest value; None if that does not show it."""
     if largest <= 1 and ("%" in metric or split_into_word_set(metric) & {"pct", "percent"}):
         return None  # small percentages, or shares such as ``accuracy_at_1pct``
     if largest <= 1:

@@ -17,7 +17,6 @@ import numpy as np
 from minrl.analysis.measures.budget import endpoint_supports_budget
 from minrl.analysis.measures.end_scores import END_SCORE_ALIASES
 from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint, get_endpoint, name_k_of_pass
-from minrl.analysis.measures.histories import AfterStop
 from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS, PairEndpoint, define_pair_endpoints
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.core.run_score import ACCURACY, Measure
@@ -37,7 +36,6 @@ class ComparisonOptions:
 
     unpaired: bool = False
     accept: bool = False
-    after_stop: AfterStop = "carry"
     trusts_names: bool = True
     names_metric: bool = True  # the user has chosen the metric, which answers a draft's question about it
     counts_base_noise: bool = False

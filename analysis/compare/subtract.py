@@ -8,7 +8,8 @@ from dataclasses import replace
 import numpy as np
 
 from minrl.analysis.compare.compared_sides import ComparedSides
-from minrl.analysis.compare.difference_checks import account_for_runs, add_conditions, check_interpolation
+from minrl.analysis.compare.compared_steps import check_interpolation
+from minrl.analysis.compare.difference_checks import account_for_runs, add_conditions
 from minrl.analysis.compare.estimator import (
     Doubt,
     SensitivityCase,
@@ -80,7 +81,7 @@ def _compute_uncached(
         return UnitDifferences(
             np.empty(0), (), (), tuple(selection.list_missing_runs(pool)), absent=selection.absent, missing=missing
         )
-    histories = RunHistories(pool, options.after_stop).select_runs(selection.run_ids)
+    histories = RunHistories(pool).select_runs(selection.run_ids)
     compared = ComparedSides(histories, selection, request, options)
     if absent := selection.absent:
         started = sorted(set(absent) & {run.variant for run in selection.runs})

@@ -11,14 +11,12 @@ from minrl.analysis.figures.caption import build_caption
 from minrl.analysis.figures.dots import add_dots_with_error_bars, estimate_label_margin, set_category_y_axis
 from minrl.analysis.figures.findings import empty_while_running, get_legend_names
 from minrl.analysis.figures.panels import get_series_styles
-from minrl.analysis.measures.outcomes import compute_late_means
+from minrl.analysis.measures.collapses import CollapseDetector
+from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.intervals import wilson_interval
-from minrl.core import keys
 
 DIVERGED, COLLAPSED = "Diverged", "Collapsed"
-COLLAPSE_RATIO = 0.5  # collapsed: late accuracy is below this share of that in the first steps
-NUM_EARLY_STEPS = 5
 _ROW_HEIGHT = 28  # pixels
 
 
@@ -28,8 +26,8 @@ def draw_failure_rates(runs: Runs) -> Drawing:
     table = compute_failure_rates(runs)
     notes = [
         "Shares of the runs that ended, 95% Wilson interval; in brackets how many",
-        "Diverged: stopped by a value that was not finite. Collapsed: diverged, or training accuracy over the last "
-        f"quarter of the steps below {COLLAPSE_RATIO:g} of that over the first {NUM_EARLY_STEPS} steps",
+        "Diverged: stopped by a value that was not finite. Collapsed: diverged, or ended far below its own peak or "
+        "the other runs of its variant",
     ]
     labels = {
         cell: f"{style.name}  ({int(table.loc[table['point'] == cell, 'seeds'].iloc[0])})"
@@ -74,29 +72,11 @@ def compute_failure_rates(runs: Runs) -> pd.DataFrame:
     """Columns point, what (`DIVERGED` or `COLLAPSED`), hits, seeds (ended runs), mean (a share), low, high."""
     diverged = (runs.runs["state"] == "diverged").to_numpy()
     ended = diverged | (runs.runs["state"] == "done").to_numpy()
-    early = _compute_early_accuracy(runs)
-    collapsed = diverged | (compute_late_means(runs, keys.REWARD_ACCURACY) < COLLAPSE_RATIO * early).to_numpy()
+    collapsed = diverged | runs.runs["run_id"].isin(CollapseDetector(RunHistories(runs)).by_run).to_numpy()
     rows = []
     for cell in runs.selected_cells:
         in_cell = (runs.runs["point"] == cell).to_numpy() & ended
         for failure_kind, has_failed in ((DIVERGED, diverged), (COLLAPSED, collapsed)):
             num_failed, n = int((has_failed & in_cell).sum()), int(in_cell.sum())
-            mean, low, high, _ = wilson_interval(num_failed, n)
-            rows.append(
-                {
-                    "point": cell,
-                    "what": failure_kind,
-                    "hits": num_failed,
-                    "seeds": n,
-                    "mean": mean,
-                    "low": low,
-                    "high": high,
-                }
-            )
-    return pd.DataFrame(rows)
-
-
-def _compute_early_accuracy(runs: Runs) -> pd.Series[float]:
-    metrics = runs.metrics
-    first = metrics[(metrics["key"] == keys.REWARD_ACCURACY) & (metrics["step"] <= NUM_EARLY_STEPS)]
-    return first.groupby("run_id", observed=True)["value"].mean().reindex(runs.runs["run_id"]).astype("float64")
+            rows.append((cell, failure_kind, num_failed, n, *wilson_interval(num_failed, n)[:3]))
+    return pd.DataFrame(rows, columns=["point", "what", "hits", "seeds", "mean", "low", "high"])

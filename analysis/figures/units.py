@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pandas as pd
 
+from minrl.analysis.compare.percentage_points import infer_point_size
 from minrl.analysis.measures.endpoints import SHARE, get_endpoint, with_declared_unit
 from minrl.analysis.measures.headlines import classify_metric, is_accuracy
-from minrl.analysis.measures.metric_aliases import split_into_word_set
 from minrl.analysis.runs import Runs
 
 _VALUE_COLUMNS = ("value", "mean", "low", "high", "sd")
@@ -37,7 +37,6 @@ class DisplayUnit:
 
 
 PERCENT = DisplayUnit("percent", "points", 100)
-_LOGGED_PERCENT = DisplayUnit("percent", "points")
 
 
 def choose_display_unit(runs: Runs, key: str, unit: str = "") -> DisplayUnit:
@@ -47,8 +46,6 @@ def choose_display_unit(runs: Runs, key: str, unit: str = "") -> DisplayUnit:
         return PERCENT
     if not known_unit and is_accuracy(classify_metric(key)):
         largest = runs.metrics["value"][runs.metrics["key"] == key].abs().max()
-        if 1 < largest <= 100:
-            return _LOGGED_PERCENT
-        if largest <= 1 and "%" not in key and not split_into_word_set(key) & {"pct", "percent"}:
-            return PERCENT
+        if point_size := infer_point_size(key, largest):
+            return replace(PERCENT, factor=1 / point_size)
     return DisplayUnit(unit, unit)

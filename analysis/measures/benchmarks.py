@@ -7,9 +7,11 @@ from collections.abc import Collection
 import numpy as np
 import pandas as pd
 
+from minrl.analysis.measures.endpoints import SHARE, Endpoint, get_endpoint, late_mean
 from minrl.analysis.measures.outcomes import find_end_accuracy_keys, find_held_out_keys
 from minrl.analysis.runs import Runs
 from minrl.core import keys
+from minrl.core.run_score import Measure
 
 BENCHMARK_MEAN = "benchmark_mean"  # the metric that `with_benchmark_mean` adds
 MEAN_OF_SETS = "evaluation.mean_of_sets"
@@ -53,6 +55,14 @@ def choose_mean_heading(names: Collection[str]) -> str:
 def find_untrained_variant(runs: Runs) -> str | None:
     """The variant that is declared to be the untrained model; None if these runs have none."""
     return runs.declared.base if runs.declared.base in runs.variants else None
+
+
+def define_benchmark_mean(parts: tuple[str, ...], measure: Measure) -> Endpoint:
+    """The endpoint that is the mean of these metrics' late means."""
+    endpoints = [get_endpoint(key, measure) for key in parts]
+    unit = SHARE if all(endpoint.is_share for endpoint in endpoints) else ""
+    is_mean_score = all(endpoint.is_mean_score for endpoint in endpoints)
+    return Endpoint("the mean of the benchmarks", unit, BENCHMARK_MEAN, late_mean, parts, is_mean_score=is_mean_score)
 
 
 def with_benchmark_mean(runs: Runs) -> Runs:

@@ -52,8 +52,8 @@ class EqualBudgetCurves:
     Early and late are the means over the first and last quarter of this amount. Values are interpolated linearly, so
     that a quarter without an evaluation has a mean too.
 
-    As in comparisons at equal steps, a run that stopped early keeps its last accuracy (or has accuracy 0 from there on,
-    depending on `histories`), and its other metrics are missing. The untrained model has its value at any budget.
+    As in comparisons at equal steps, a run that stopped early keeps its last accuracy, and its other metrics are
+    missing. The untrained model has its value at any budget.
     """
 
     def __init__(self, histories: RunHistories, x: XAxis) -> None:
@@ -63,14 +63,12 @@ class EqualBudgetCurves:
             (EqualBudgetCurves, x), lambda: _read_costs_of_all_runs(histories.runs, x)
         )
         self._x = x
-        shared = histories.after_stop, x  # all budgets of these runs share their intermediate results
-        self._curves: dict[str, dict[str, CostCurve]] = histories.cached(("budget curves", *shared), dict)
-        self._common_budgets: dict[tuple[object, ...], float] = histories.cached(("budget amounts", *shared), dict)
+        # All budgets of these runs share their intermediate results.
+        self._curves: dict[str, dict[str, CostCurve]] = histories.cached(("budget curves", x), dict)
+        self._common_budgets: dict[tuple[object, ...], float] = histories.cached(("budget amounts", x), dict)
         if self._cumulative_costs.empty or not histories.run_ids:
             raise ConfigError(f"these runs have no {x.label}: compare them at equal steps")
-        self._stopped, self._ended_early = (
-            set(compress(histories.run_ids, flags)) for flags in (histories.stopped, histories.ended_early)
-        )
+        self._stopped = set(compress(histories.run_ids, histories.stopped))
 
     def measure_runs(self, endpoint: Endpoint, runs: Sequence[str]) -> dict[str, float]:
         """The endpoint of each run that has it, at the largest amount that all of these have spent."""
@@ -156,11 +154,7 @@ class EqualBudgetCurves:
     def _get_cost_curve(self, endpoint: Endpoint, run: str) -> CostCurve:
         if endpoint.key not in self._curves:
             self._curves[endpoint.key] = self._read_curves(self._histories.resolve_key(endpoint.key))
-        cost, values = self._curves[endpoint.key].get(run, (np.empty(0), np.empty(0)))
-        if len(cost) and endpoint.survives_stop and self._histories.after_stop == "zero" and run in self._ended_early:
-            worst = self._histories.find_worst_value(endpoint)
-            return np.append(cost, np.nextafter(cost[-1], np.inf)), np.append(values, worst)
-        return cost, values
+        return self._curves[endpoint.key].get(run, (np.empty(0), np.empty(0)))
 
     def _read_curves(self, key: str) -> dict[str, CostCurve]:
         """The curves of all runs of the study, so that its comparisons can share them."""

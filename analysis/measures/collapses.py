@@ -10,11 +10,10 @@ from typing import TypeVar
 
 import numpy as np
 
-from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_metrics
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, define_benchmark_mean, find_benchmark_metrics
 from minrl.analysis.measures.end_scores import EndScoreResolver
 from minrl.analysis.measures.endpoints import (
     ENDPOINTS,
-    SHARE,
     WINDOW_SHARE,
     Endpoint,
     choose_runs_measure,
@@ -243,10 +242,7 @@ class CollapseDetector:
             resolved = EndScoreResolver(self._histories).resolve(name, ended.tolist())
             return with_declared_unit(get_endpoint(resolved, choose_runs_measure(self._runs)), self._runs)
         parts = tuple(find_benchmark_metrics(self._runs).values())
-        unit = SHARE if all(get_endpoint(key).is_share for key in parts) else ""
-        return with_declared_unit(
-            Endpoint("the mean of the benchmarks", unit, BENCHMARK_MEAN, late_mean, parts), self._runs
-        )
+        return with_declared_unit(define_benchmark_mean(parts, choose_runs_measure(self._runs)), self._runs)
 
     def _measure_drops(self, endpoint: Endpoint) -> Iterator[tuple[str, PeakToEndDrop]]:
         parts = [self._histories.logged(part.key, whole=True) for part in endpoint.part_endpoints]

@@ -220,7 +220,11 @@ def _describe_endpoint(results: PublicationResults, column: EndpointColumn) -> s
     comparisons = results.comparisons
     measured = comparisons.get_endpoint_definition(column.endpoint)
     key = complete_metric_key(measured.key, comparisons.runs.logged)
-    logged = [logged_name for logged_name, minrl_key in comparisons.names.items() if minrl_key == key != logged_name]
+    logged = [
+        logged_name
+        for logged_name, minrl_key in comparisons.runs.declared.names.items()
+        if minrl_key == key != logged_name
+    ]
     words = name_with_weights(measured)
     text = f"the metric {key}" if words == key else f"the {words}"
     if logged:

@@ -75,7 +75,7 @@ Sections = Mapping[str, Sequence[MetricPanel | None]]
 
 
 def build_metric_sections(runs: Runs, logged: Collection[str]) -> list[dict[str, Any]]:
-    """Groups the panels into sections, first those that compare variants. Runs without a sweep show their table's metrics."""
+    """Groups the panels into sections, first those that compare variants. Without a sweep, those of the table."""
     if not runs.are_trials:
         main_panels = [] if runs.has_one_step else select_comparison_panels(runs)
         others = [panel for panel in list_result_panels(runs) if main_panels and panel not in main_panels]

@@ -195,7 +195,7 @@ def _build_test_records(verdict: ClaimVerdict) -> list[dict[str, Any]]:
         "question": claim.question,
         "verdict": str(verdict.status),
         **_p_and_sample_size_columns(verdict),
-        "depends_on_diverged_runs": verdict.without_carrying is not None or verdict.doubt is Doubt.failed_runs,
+        "depends_on_diverged_runs": verdict.doubt is Doubt.failed_runs,
         "claims_in_question": verdict.family,
     }
     added = _build_advice_columns(verdict)
@@ -279,7 +279,6 @@ def _verdict_to_dict(verdict: ClaimVerdict) -> dict[str, Any]:
         | {
             "verdict": str(verdict.status),
             "sentence": describe_verdict(verdict),
-            "units_needed_if_reevaluated": verdict.needed_if_reevaluated,
             "outlook": _seed_forecast_to_dict(verdict),
             "commands": [command for command, _ in list_timed_commands(verdict)],
             "confirms": verdict.confirms,
@@ -288,7 +287,6 @@ def _verdict_to_dict(verdict: ClaimVerdict) -> dict[str, Any]:
                 for axis, statuses in verdict.by_value.items()
             },
             "at_other_budgets": {str(budget): str(status) for budget, status in verdict.budgets.items()},
-            "with_accuracy_0_after_a_stop": str(verdict.without_carrying or verdict.status),
             "diverged": {role: {"runs": n, "diverged": k} for role, (k, n) in verdict.diverged.items()},
             "stopped": {role: {"runs": n, "stopped": k} for role, (k, n) in verdict.stopped.items()},
             "depends_on": verdict.doubt,

@@ -17,7 +17,6 @@ from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.gain import describe_gain
 from minrl.analysis.claims.joint_evidence import format_verdict_headline, list_joint_evidence
 from minrl.analysis.claims.sentences import (
-    describe_early_end_effect,
     describe_inference_scope,
     format_corrected_p,
     format_finding_interval,
@@ -250,14 +249,7 @@ def _list_verdict_notes(verdict: ClaimVerdict) -> list[str]:
         return []
     lines = [f"shown {describe_inference_scope(verdict.deciding)}"] if len(verdict.deciding.pairs.by_base) > 1 else []
     lines += list_verdict_cautions(verdict)
-    lines += filter(
-        None,
-        [
-            outlook.describe_claim_next_step(verdict),
-            *describe_budget_verdicts(verdict),
-            describe_early_end_effect(verdict),
-        ],
-    )
+    lines += filter(None, [outlook.describe_claim_next_step(verdict), *describe_budget_verdicts(verdict)])
     by_endpoint: dict[str, list[ComparisonNote]] = {}
     for finding in verdict.findings:
         by_endpoint.setdefault(finding.request.measured.words, []).extend(finding.pairs.notes)

@@ -49,7 +49,7 @@ def plan_seeds_for_new_study(source: Runs, catalogue: ClaimCatalogue, offered: I
     """
     cost = estimate_seed_cost(source)
     verdicts = _test_final_accuracy_claims(source, catalogue) if cost.response else []
-    options = [[build_seed_plan(responses, verdict, source, cost) for verdict in verdicts] for responses in offered]
+    options = [[build_seed_plan(responses, verdict, cost) for verdict in verdicts] for responses in offered]
     # With fewer responses, a claim may need too many seeds for any plan.
     plans = [[plan for plan in option if plan is not None] for option in options]
     return min(plans, key=lambda option: (-len(option), sum(plan.seconds for plan in option)), default=[])

@@ -117,7 +117,9 @@ def _choose_metrics(comparisons: Comparisons, runs: Runs, endpoints: Sequence[st
         shown += choose_table_endpoints(runs)
     needed = {key for key in runs.logged if is_measured_by(key, shown)}
     if not runs.use_minrl_trainer:
-        logged_as = {original for original, minrl_name in comparisons.names.items() if minrl_name in needed}
+        logged_as = {
+            original for original, minrl_name in comparisons.runs.declared.names.items() if minrl_name in needed
+        }
         needed |= set(filter(is_result_metric, find_other_benchmarks(needed | logged_as, runs.logged)))
         needed |= {part for key in needed for part in find_reward_components(key, runs.logged)}
         last_steps = runs.metrics.groupby("key", observed=True)["step"].max()

@@ -295,7 +295,7 @@ def _find_runs_lacking_metrics(comparisons: Comparisons, difference: PairedDiffe
     endpoint = comparisons.get_endpoint_definition(difference.metric)
     reasons: dict[str | None, str] = {}
     parts = {complete_metric_key(part.key, comparisons.runs.logged) for part in endpoint.part_endpoints}
-    logged_as = {original for original, minrl_name in comparisons.names.items() if minrl_name in parts}
+    logged_as = {original for original, minrl_name in comparisons.runs.declared.names.items() if minrl_name in parts}
     benchmarks = find_other_benchmarks(parts | logged_as, comparisons.runs.logged)
     for key in comparisons.runs.logged:
         is_benchmark = key in benchmarks and difference.metric not in comparisons.benchmarks.values()

@@ -308,7 +308,7 @@ def test_a_verdict_that_rests_on_diverged_runs_says_so(planted: Planted) -> None
     stopped = {("grpo", seed): 12 for seed in range(3)}
     by_id = judged(planted(world, stopped=stopped, noise=0.001), only=(3, 4))
     assert by_id[3].diverged == {"RAFT++": (0, 10), "GRPO": (3, 10)}
-    assert by_id[4].without_carrying is None
+    assert by_id[4].doubt is None
     level = judged(planted({"raftpp": {}, "grpo": {}}, stopped=stopped, noise=0.001), only=3)[3]
     assert (level.status, level.doubt, level.needed) == (ClaimStatus.undecided, Doubt.failed_runs, None)
     assert "grpo: 3 diverged" in describe_verdict(level)

@@ -14,11 +14,11 @@ from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonReq
 from minrl.analysis.claims.evaluate import evaluate_claims, with_next_steps
 from minrl.analysis.claims.outlook import describe_claim_next_step
 from minrl.analysis.claims.sentences import describe_verdict, format_corrected_p
-from minrl.analysis.claims.study_size import _forecast_evaluation_noise, _list_seed_plans
+from minrl.analysis.claims.study_size import _forecast_evaluation_noise, build_seed_plan
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.compare.interval_width import WidthAnalyzer, WidthBreakdown
 from minrl.analysis.compare.unit_differences import UnitDifferences
-from minrl.analysis.measures.cost import estimate_seed_cost
+from minrl.analysis.measures.cost import SeedCost, estimate_seed_cost
 from minrl.analysis.measures.evaluation_time import FINAL_EVAL_TIME_RATIO
 from minrl.analysis.publication.verdicts.terminal import render_next_step, render_verdict_overview
 from minrl.analysis.runs import Runs
@@ -66,7 +66,7 @@ def test_a_claim_that_needs_many_seeds_gets_no_command(runs: Runs) -> None:
     verdict = decided(runs)
     assert verdict.needed is not None
     assert verdict.needed[0] > 40
-    assert (verdict.more_seeds, verdict.needed_if_reevaluated) == (None, None)
+    assert verdict.more_seeds is None
     assert "already excluded" in describe_claim_next_step(verdict)
     assert str(verdict.needed[0]) not in describe_claim_next_step(verdict)
 
@@ -76,42 +76,20 @@ def test_fewer_seeds_are_enough_with_a_better_evaluation(runs: Runs) -> None:
     """60 of 64 parts of the noise go."""
     verdict = decided(runs)
     sd = float(verdict.findings[0].pairs.values.std(ddof=1))
-    assert verdict.needed_if_reevaluated == sample_size_for_estimated_sd(
+    assert build_seed_plan(64, verdict, SeedCost()).units == sample_size_for_estimated_sd(
         0.01, sd, 5, verdict.level, noise=0.9 * sd**2, left=4 / 64
     )
     assert "90% of the variance is evaluation noise" in describe_claim_next_step(verdict)
 
 
-@pytest.mark.usefixtures("noisy")
-@pytest.mark.parametrize(("seconds", "responses"), [(0.01, 256), (0.2, 64), (2.0, 16), (1000.0, 0)])
-def test_the_cheapest_plan_depends_on_how_long_an_evaluation_takes(seconds: float, responses: int, runs: Runs) -> None:
-    """seconds: in which one trial draws 4 responses to each problem after training, in half of the logged time."""
+def test_a_seed_costs_its_training_and_its_responses(runs: Runs) -> None:
+    """A trial draws 4 responses to each problem in 2 seconds after training, which is half of the logged time."""
     times = runs.metrics[runs.metrics["key"] == SCORE].assign(
-        key=keys.timing_key("evaluate"), value=seconds / FINAL_EVAL_TIME_RATIO
+        key=keys.timing_key("evaluate"), value=2 / FINAL_EVAL_TIME_RATIO
     )
     settings = runs.runs.assign(**{"evaluation.k": 4, "heldout": 96})
-    timed = replace(runs, metrics=pd.concat([runs.metrics, times]), runs=settings)
-    cost = estimate_seed_cost(timed)
-    assert (cost.training, cost.response) == pytest.approx((2 * 57, 2 * seconds / 4))
-    verdict = decided(timed)
-    best = min(_list_seed_plans(verdict, timed, cost))
-    assert best.responses == responses
-    assert verdict.needed_if_reevaluated == (best.units if responses else None)
-
-
-@pytest.mark.usefixtures("noisy")
-def test_new_seeds_lack_the_responses_that_old_ones_got_later(runs: Runs) -> None:
-    """Trials of this sweep give 1 response to each problem. The tested ones were evaluated again, with 4."""
-    final = runs.metrics[runs.metrics["key"] == SCORE].assign(key="final/all/average_at_4")
-    later = replace(
-        runs, metrics=pd.concat([runs.metrics, final]), runs=runs.runs.assign(**{"evaluation.final_k": 1}), source=""
-    )
-    verdict = decided(later)
-    [finding] = verdict.findings
-    assert finding.request.endpoint == "final_score"
-    assert finding.measured is not None
-    noise = _forecast_evaluation_noise(finding, later, 0, 0)
-    assert (noise.variance, noise.left) == pytest.approx((0.9 * float(finding.measured.estimate.sd) ** 2, 4))
+    cost = estimate_seed_cost(replace(runs, metrics=pd.concat([runs.metrics, times]), runs=settings))
+    assert (cost.training, cost.response) == pytest.approx((2 * 57, 2 * 2 / 4))
 
 
 def test_a_new_evaluation_uses_all_held_out_problems(runs: Runs, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -121,15 +99,8 @@ def test_a_new_evaluation_uses_all_held_out_problems(runs: Runs, monkeypatch: py
     monkeypatch.setattr(WidthAnalyzer, "decompose", lambda *_: WidthBreakdown(parts, 4, 96))
     settings = {"heldout": 96, "task.params.heldout_problems": 192, "evaluation.k": 4}
     verdict = decided(replace(runs, runs=runs.runs.assign(**settings)))
-    noise = _forecast_evaluation_noise(verdict.findings[0], runs, 64, 192)
+    noise = _forecast_evaluation_noise(verdict.findings[0], 64, 192)
     assert (noise.variance, noise.left) == pytest.approx((0.9 * variance * 6, (0.6 / 32 + 0.3 / 2) / 0.9))
-
-
-@pytest.mark.usefixtures("noisy")
-def test_a_claim_on_late_accuracy_gains_nothing_from_reevaluation(runs: Runs) -> None:
-    verdict = decided(runs, "score")
-    assert verdict.needed_if_reevaluated is None
-    assert "reevaluate" not in describe_claim_next_step(verdict)
 
 
 def test_two_seeds_are_too_few_to_plan_a_sample_size(runs: Runs) -> None:

@@ -57,17 +57,6 @@ def test_a_run_that_diverged_keeps_its_last_accuracy_and_has_no_late_entropy() -
     assert gap("entropy_late", runs) != gap("entropy_late", runs)  # NaN
 
 
-def test_a_run_that_diverged_has_accuracy_0_afterwards_if_asked() -> None:
-    """The cheap run ends after 8 steps, at 80 tokens of 120: before the late quarter."""
-    cheap = {key: {step: value for step, value in curve.items() if step <= 8} for key, curve in RUNS["cheap"].items()}
-    runs = history({"cheap": cheap, "dear": RUNS["dear"]}, steps=[20, 4])
-    runs = replace(runs, runs=runs.runs.assign(state=["diverged", "done"]))
-    budget = EqualBudgetCurves(RunHistories(runs, "zero"), XAxis.generated_tokens)
-    assert budget.measure_runs(ENDPOINTS["score"], ["dear", "cheap"]) == pytest.approx(
-        {"dear": (0.35 + 0.5) / 2, "cheap": 0}
-    )
-
-
 def test_several_runs_on_one_side_are_averaged_at_what_all_have_spent() -> None:
     """Of 120 tokens, although two of the three runs have generated 200."""
     both = {**RUNS, "other": RUNS["cheap"]}
