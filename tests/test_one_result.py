@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from dataclasses import dataclass, field
 from io import StringIO
@@ -9,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
+import pandas as pd
 import pytest
 from rich.console import Console
 from scipy import stats
@@ -203,3 +205,22 @@ def test_the_values_of_an_axis_are_compared_if_nothing_else_varies(tmp_path: Pat
     views = {"dashboard": render_dashboard(sweep), "MLflow": render_mlflow(sweep)}
     views |= {"notebook": repr(open_study("mine", tmp_path).table()), "summary": render_sweep_summary(sweep, True)}
     assert not list_views_without("grpo, n=8 is better than grpo, n=4", views)
+
+
+def test_details_and_files_have_the_named_evaluations(tmp_path: Path, minrl: Minrl) -> None:
+    sweep = write_sweep(tmp_path / "runs", VARIANTS, **CASES["evaluations"].sweep)
+    study, command = open_study(sweep.name, sweep.parent), ("compare", sweep.name, "--against", "grpo")
+    entries = json.loads(minrl(*command, "--json").stdout)["comparisons"]
+    assert [entry["evaluation"] for entry in entries if entry["is_main"]] == [None]
+    tables = minrl(*command, "--details", "--csv", "all.csv").stdout, minrl(*command, "--markdown").stdout
+    pair = minrl(*command, "--of", "raft", "--details").stdout
+    effects = pd.read_csv(tmp_path / "all.csv").set_index("endpoint")["effect"]
+    for name in ("cold", "hot"):
+        difference = study.compare("raft", "grpo", name)
+        [entry] = [entry for entry in entries if entry["evaluation"] == name]
+        assert [entry["difference"], effects[difference.endpoint]] == pytest.approx([difference.effect] * 2)
+        for text in (*tables, pair):
+            assert f"accuracy in {name}" in text
+            assert f"{100 * difference.effect:+.1f}" in text
+    named = json.loads(minrl(*command, "--metric", "entropy_late", "--json").stdout)["comparisons"]
+    assert [entry["evaluation"] for entry in named] == [None]

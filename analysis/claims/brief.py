@@ -172,7 +172,7 @@ def _iter_verdict_caveats(verdict: ClaimVerdict) -> Iterator[str]:
         f'at equal {join_with_conjunction(labels, "or")}, the verdict is "{name}".' for name, labels in budgets.items()
     )
     for axis, statuses in verdict.by_value.items():
-        if len(set(statuses.values())) > 1:
+        if len({verdict.status, *statuses.values()}) > 1:
             yield f"the verdict depends on {axis}; the claim holds at {format_supported_count(statuses)} values."
 
 

@@ -158,7 +158,9 @@ def evaluate_claims(
         if catalogue.budget is XAxis.step and is_budget_logged(runs, budget):
             others = decide(catalogue.at_budget(budget))
             verdicts = [with_budget_verdict(*pair, budget) for pair in zip(verdicts, others, strict=True)]
-    for axis, values in find_averaged_axes(pooled).items() if by_value else ():
+    if not by_value:
+        return verdicts
+    for axis, values in find_averaged_axes(pooled).items():
         at_values = [(value, decide(restrict_to_axis_value(catalogue, axis, value))) for value in values]
         verdicts = [
             with_axis_value_verdicts(verdict, axis, [(value, others[row]) for value, others in at_values])

@@ -84,7 +84,7 @@ class ClaimTester:
         None if the test leaves no axis with a best value open.
         """
         at = {**test.at, **selection.fixed}
-        open_axes = {*self.runs.cached(list_best_axes, partial(list_best_axes, self.runs))} - at.keys()
+        open_axes = set(self.runs.cached(list_best_axes, partial(list_best_axes, self.runs))) - at.keys()
         if selection.absent or not (open_axes or BEST in test.at.values()):
             return None
         first = self._resolve_named_evaluation(claim.tests[0])

@@ -47,7 +47,7 @@ def build_sensitivity_tables(verdicts: Sequence[ClaimVerdict], catalogue: ClaimC
         varying = [
             (verdict.claim, verdict.by_value[axis])
             for verdict in verdicts
-            if len(set(verdict.by_value.get(axis, {}).values())) > 1
+            if len({verdict.status, *verdict.by_value.get(axis, {}).values()}) > 1
         ]
         if not varying:
             continue

@@ -100,18 +100,20 @@ class AblationTable:
         return "\n".join(self.lines)
 
 
-def measure_ablation(comparisons: Comparisons, main: EndpointColumn) -> AblationTable | None:
+def measure_ablation(comparisons: Comparisons, main: EndpointColumn, any_pairs: bool = False) -> AblationTable | None:
     """The table at the endpoint of `main`. None unless the study changes at least two parts, one at a time.
 
     p-values are corrected for the number of rows. A row that `main` has, too, is never more significant than there.
+    any_pairs: any two variants that differ in one part are enough for a table.
     """
     baseline = main.ranked[0].difference.against
-    if len(main.ranked) < 2 or baseline not in comparisons.variants:
+    if (len(main.ranked) < 2 and not any_pairs) or baseline not in comparisons.variants:
         return None
     steps = _order_from_baseline(list_ablation_pairs(comparisons.runs), baseline)
     in_steps = {variant for step in steps for variant in (step.of, step.against)}
     others = [variant for variant in comparisons.variants if variant not in in_steps]
-    if len({step.key for step in steps}) < 2 or len(others) > MAX_OTHER_VARIANTS:
+    is_ablation = len({step.key for step in steps}) > 1 and len(others) <= MAX_OTHER_VARIANTS
+    if not steps or not (is_ablation or any_pairs):
         return None
     groups = _group_pairs_into_rows(steps, comparisons, main.endpoint)
     sides = [(_as_side([step.of for step in group]), _as_side([step.against for step in group])) for group in groups]

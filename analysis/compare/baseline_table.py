@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
-from math import isfinite, nan
+from functools import cached_property
+from math import nan
+from statistics import fmean
 
 import pandas as pd
 
@@ -15,28 +17,28 @@ from minrl.analysis.compare.difference import (
     PLUS_MINUS,
     PairedDifference,
     describe_endpoint,
-    format_ratio_and_interval,
     format_side_name,
 )
 from minrl.analysis.compare.footnotes import describe_collapse_effects, describe_test_methods, list_unchecked_notes
 from minrl.analysis.compare.notes import ComparisonNote
 from minrl.analysis.compare.percentage_points import (
-    add_table_unit,
-    format_table_effect,
-    format_table_number,
-    is_share_of_correct,
+    NumberFormat,
+    choose_number_format,
 )
 from minrl.analysis.compare.ranking import (
     AdjustedDifference,
+    apply_holm_correction,
     are_single_runs,
     rank_at_primary_endpoints,
     rank_variants,
 )
+from minrl.analysis.compare.result_table import NOT_COMPARED, ResultCell, describe_difference
 from minrl.analysis.measures import headlines
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.budget import describe_budget, metric_supports_budget
 from minrl.analysis.measures.end_scores import END_SCORE_ALIASES
 from minrl.analysis.measures.endpoints import Endpoint
+from minrl.analysis.measures.named_evaluations import EvaluationColumn, list_evaluation_columns
 from minrl.analysis.measures.outcomes import is_averaged_weights_key
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, drafts
@@ -60,8 +62,6 @@ DIFFERENCE_COLUMNS = [
     "significant",
     "runs",
     "notes",
-]
-DIFFERENCE_COLUMNS += [
     "method",
     "n_of",
     "n_against",
@@ -69,8 +69,11 @@ DIFFERENCE_COLUMNS += [
     "problems_low",
     "problems_high",
     "without_collapsed",
+    "verdict",
+    "ratio",
+    "ratio_low",
+    "ratio_high",
 ]
-DIFFERENCE_COLUMNS += ["verdict", "ratio", "ratio_low", "ratio_high"]
 _MAX_LISTED = 20  # above this number, `describe_hidden_metrics` lists sections such as perf/* instead of single metrics
 
 
@@ -98,6 +101,21 @@ class EndpointColumn:
         with_pairs = [difference for difference in differences if difference.n]
         counts = Counter(difference.definition for difference in with_pairs or differences)
         return counts.most_common(1)[0][0]
+
+    @cached_property
+    def numbers(self) -> NumberFormat:
+        """The format of its means and differences."""
+        return choose_number_format(result.difference for result in self.ranked)
+
+    @cached_property
+    def is_ratio(self) -> bool:
+        """Whether all of its differences are shown as ratios."""
+        shown = [result.difference for result in self.ranked if result.difference.has_numbers]
+        return bool(shown) and all(difference.ratio for difference in shown)
+
+    def describe_cell(self, result: AdjustedDifference) -> ResultCell:
+        """One of its differences as text."""
+        return describe_difference(result, self.numbers, self.is_ratio)
 
 
 def compare_with_baseline(
@@ -148,6 +166,18 @@ def compare_with_baseline(
     return [column for column in columns if endpoints or column.is_headline or _has_pairs(column)]
 
 
+def compare_named_evaluations(comparisons: Comparisons, main: EndpointColumn) -> dict[EvaluationColumn, EndpointColumn]:
+    """The rows of the main result in each named evaluation. Each is corrected for its own rows."""
+    if comparisons.budget is not XAxis.step:
+        return {}
+    compared = {}
+    for evaluation in list_evaluation_columns(comparisons.runs):
+        differences = [comparisons.try_compare(*result.difference.sides, evaluation.endpoint) for result in main.ranked]
+        level = fmean(comparisons.variant_mean(variant, evaluation.endpoint) for variant in differences[0].sides[1])
+        compared[evaluation] = EndpointColumn(evaluation.endpoint, level, apply_holm_correction(differences))
+    return compared
+
+
 def _has_pairs(column: EndpointColumn) -> bool:
     return any(result.difference.n for result in column.ranked)
 
@@ -174,7 +204,6 @@ def format_table_legend(columns: Sequence[EndpointColumn]) -> str:
     text = f"First line: the baseline's {first}. Below: differences" if budget is XAxis.step else "Differences"
     text = "\n".join(
         [
-            *describe_tested_ratios(columns),
             *describe_test_methods(differences),
             *(
                 [AVERAGED_WEIGHTS_NOTE]
@@ -197,21 +226,6 @@ def format_table_legend(columns: Sequence[EndpointColumn]) -> str:
     if budget is not XAxis.step:
         return f"{text}. {describe_budget(budget)}"
     return f"{text}. {LATE_NOTE}" if any(difference.definition.is_late for difference in differences) else f"{text}."
-
-
-def describe_tested_ratios(columns: Sequence[EndpointColumn]) -> list[str]:
-    """The ratios that decide the stars of a column."""
-    lines = []
-    for column in columns:
-        tested = [
-            result.difference for result in column.ranked if result.difference.ratio and result.difference.is_tested
-        ]
-        if tested:
-            ratios = "; ".join(
-                " ".join((difference.of, *format_ratio_and_interval(difference))) for difference in tested
-            )
-            lines.append(f"Tested as a ratio, {column.words}: {ratios}.")
-    return lines
 
 
 def list_table_notes(columns: Sequence[EndpointColumn]) -> list[str]:
@@ -311,7 +325,7 @@ def summarize_row_issues(
             differences[0].accounts, against, False, stated.get(against, ())
         )
         for variant, mark in in_column.items():
-            by_variant.setdefault(variant, {}).setdefault(mark, []).append(_format_heading(column, unit=False))
+            by_variant.setdefault(variant, {}).setdefault(mark, []).append(column.words)
     texts = {}
     for variant, headings_by_mark in by_variant.items():
         (first_mark, _), *others = headings_by_mark.items()
@@ -335,11 +349,13 @@ def format_difference_rows(
     `summarize_row_issues`, they are the last column.
     """
     first = columns[0].ranked[0].difference
-    head = [f"minus {names[first.against]}{first.budget.at_equal}", *map(_format_heading, columns)]
-    rows = {first.against: [_format_baseline_level(column) for column in columns]}
+    headings = [column.words if column.is_ratio else column.numbers.add_unit(column.words) for column in columns]
+    head = [f"minus {names[first.against]}{first.budget.at_equal}", *headings]
+    rows = {first.against: [column.numbers.mean(column.level) or NOT_COMPARED for column in columns]}
     for column in columns:
         for result in column.ranked:
-            rows.setdefault(result.difference.of, []).append(format_starred_difference(result))
+            text = column.describe_cell(result).text
+            rows.setdefault(result.difference.of, []).append(text if result.is_clear else f"{text}  ")
     marked = summarize_row_issues(columns)
     if first.budget is not XAxis.step and first.against not in marked:  # the baseline's level differs by pair
         del rows[first.against]
@@ -363,18 +379,3 @@ def build_difference_tables(columns: Sequence[EndpointColumn], names: Mapping[st
 def _sort_column(column: EndpointColumn, variants: Sequence[str]) -> EndpointColumn:
     ranked = sorted(column.ranked, key=lambda result: variants.index(result.difference.of))
     return replace(column, ranked=ranked)
-
-
-def _format_heading(column: EndpointColumn, unit: bool = True) -> str:
-    return add_table_unit(column.words, column.ranked[0].difference) if unit else column.words
-
-
-def _format_baseline_level(column: EndpointColumn) -> str:
-    difference = column.ranked[0].difference
-    text = format_table_number(difference, column.level, sign="")
-    return f"{text}%" if is_share_of_correct(difference) and isfinite(column.level) else text
-
-
-def format_starred_difference(ranked: AdjustedDifference) -> str:
-    """``+1.81 ± 0.84 *``, with a star if it is significant. The interval is left out if there is no test."""
-    return format_table_effect(ranked.difference, digits=4) + (" *" if ranked.is_clear else "  ")

@@ -14,6 +14,7 @@ from minrl.analysis.compare.baseline_table import (
     NO_HEADLINE,
     EndpointColumn,
     choose_default_endpoints,
+    compare_named_evaluations,
     compare_with_baseline,
 )
 from minrl.analysis.compare.best_value_tables import format_best_values
@@ -22,12 +23,11 @@ from minrl.analysis.compare.dependence import format_equal_token_caveat, rank_co
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.compare.notes import RUN_NOTE_KINDS, ComparisonNote, NoteKind, exclude_note_kinds
-from minrl.analysis.compare.percentage_points import choose_number_format, format_in_points, get_display_unit
+from minrl.analysis.compare.percentage_points import format_in_points, get_display_unit
 from minrl.analysis.compare.ranking import AdjustedDifference, are_single_runs, exclude_controls
 from minrl.analysis.compare.result_columns import (
     TRAINING_HEADINGS,
     capitalize_title,
-    compare_named_evaluations,
     describe_compared_column,
     describe_mean_column,
     describe_side_columns,
@@ -237,14 +237,14 @@ def _build_draft_brief(comparisons: Comparisons, columns: Sequence[EndpointColum
 def _format_draft_table(column: EndpointColumn) -> list[str]:
     differences = [result.difference for result in column.ranked]
     first = next((difference for difference in differences if difference.n), differences[0])
-    numbers = choose_number_format(differences)
+    numbers = column.numbers
     rows = []
     for difference in differences[:_MAX_DRAFT_ROWS]:
         effect = numbers.number(difference.effect, "+") if difference.n else "-"
         rows.append([difference.of, effect, pluralize(difference.counts[0], "run")])
     if len(differences) > _MAX_DRAFT_ROWS:
         rows.append([f"({len(differences) - _MAX_DRAFT_ROWS} more)", "", ""])
-    level = format_baseline_mean(column, numbers)
+    level = format_baseline_mean(column)
     title = f"{capitalize_title(column.words, first)}, {numbers.subtraction} {first.against}{level}, not tested"
     return [title, *align_columns(rows, "lrl")]
 

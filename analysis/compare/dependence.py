@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from minrl.analysis.compare.comparisons import Comparisons, Side
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.percentage_points import (
-    add_table_unit,
+    choose_number_format,
     percentage_point_size,
 )
 from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction, are_single_runs, rank_variants
@@ -140,7 +140,7 @@ def build_axis_value_tables(comparisons: Comparisons, against: str, endpoint: st
         if not variants:
             continue
         first = next(result.difference for value_results in ranked for result in value_results)
-        words = add_table_unit(first.label, first)
+        words = choose_number_format([first]).add_unit(first.label)
         header = [
             f"minus {against}",
             *(f"{axis.rsplit('.', 1)[-1]} = {format_setting_value(value)}" for value in values),

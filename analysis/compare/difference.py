@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 from math import exp, inf, isfinite, nan
@@ -299,7 +299,7 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
         elif self.has_interval:
             text += f" (95% {format_confidence_interval(self)})"
         elif self.untested is None:
-            text += f" ({format_fallback_interval(self, 4) or f'fewer than {MIN_UNITS} pairs have no interval'})"
+            text += f" ({format_fallback_interval(self) or f'fewer than {MIN_UNITS} pairs have no interval'})"
         is_paired = self.method is not ComparisonMethod.welch and len(set(self.counts)) == 1
         if is_paired:
             n = str(self.n)
@@ -310,35 +310,9 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
         return "; ".join([f"{text}, n = {n}", *self.notes])
 
 
-NumberFormat = Callable[[PairedDifference, float, int, str], str]  # takes the arguments of `format_in_metric_scale`
-
-
 def format_in_metric_scale(difference: PairedDifference, value: float, digits: int = 4, sign: str = "+") -> str:
     """A number of this comparison as text. A share gets `digits` decimals."""
     return format_metric_value(value, difference.scale, digits, sign)
-
-
-def format_effect_with_error(
-    difference: PairedDifference, digits: int = 3, format_number: NumberFormat = format_in_metric_scale
-) -> str:
-    """Formats the effect as ``+0.018 ± 0.008``, with half of the 95% or fallback interval; a dash without runs."""
-    if not difference.n:
-        return "-"
-    effect = format_number(difference, difference.effect, digits, "+")
-    if difference.has_interval:
-        return f"{effect} {_format_half_width(difference, digits, format_number)}"
-    return (
-        f"{effect} ({fallback})"
-        if (fallback := format_fallback_interval(difference, digits, format_number))
-        else effect
-    )
-
-
-def format_confidence_interval(
-    difference: PairedDifference, format_number: NumberFormat = format_in_metric_scale
-) -> str:
-    """Formats the 95% interval as ``+0.0149 to +0.0255``."""
-    return " to ".join(format_number(difference, end, 4, "+") for end in (difference.low, difference.high))
 
 
 def describe_endpoint(difference: PairedDifference) -> str:
@@ -354,12 +328,15 @@ def format_ratio_and_interval(difference: PairedDifference) -> tuple[str, str]:
     return f"{TIMES}{value:.2f}", interval
 
 
-def format_fallback_interval(
-    difference: PairedDifference, digits: int = 3, format_number: NumberFormat = format_in_metric_scale
-) -> str:
-    """``repeats ± 0.031`` or ``problems ± 0.020``: what stands in for the interval of a test; "" if nothing does."""
+def format_confidence_interval(difference: PairedDifference) -> str:
+    """Formats the 95% interval as ``+0.0149 to +0.0255``."""
+    return " to ".join(format_in_metric_scale(difference, end) for end in (difference.low, difference.high))
+
+
+def format_fallback_interval(difference: PairedDifference) -> str:
+    """``repeats ± 0.0310`` or ``problems ± 0.0200``: what stands in for the interval of a test; "" if nothing does."""
     kind = fallback_interval_kind(difference)
-    return f"{kind} {_format_half_width(difference, digits, format_number)}" if kind else ""
+    return f"{kind} {PLUS_MINUS} {format_in_metric_scale(difference, difference.half_width, sign='')}" if kind else ""
 
 
 def fallback_interval_kind(difference: PairedDifference) -> str:
@@ -367,10 +344,6 @@ def fallback_interval_kind(difference: PairedDifference) -> str:
     if difference.over_problems is not None:
         return "problems"
     return "repeats" if isfinite(difference.repeat_range) else ""
-
-
-def _format_half_width(difference: PairedDifference, digits: int, format_number: NumberFormat) -> str:
-    return f"{PLUS_MINUS} {format_number(difference, difference.half_width, digits, '')}"
 
 
 def estimate_difference(

@@ -19,6 +19,7 @@ from minrl.analysis.compare.run_usage import RunUsage
 from minrl.analysis.measures.collapses import CollapseDetector, PeakToEndDrop
 from minrl.analysis.runs import drafts
 from minrl.analysis.statistics.score_drops import collapse_rate_upper_bound
+from minrl.core import keys
 
 FORMAT, VERSION = "minrl-compare", 1
 JsonRecord = dict[str, Any]
@@ -40,6 +41,7 @@ def build_table_record(
                 "verdict": _name_difference_verdict(result),
                 "metric": result.difference.metric,
                 "is_main": column.is_headline,
+                "evaluation": keys.split_evaluation_key(result.difference.definition.key)[0],
             }
             corrected = {"p_corrected": result.p if result.difference.is_tested else None}
             corrected["is_better"] = {"better": True, "worse": False}.get(result.verdict)

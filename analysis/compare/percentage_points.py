@@ -7,11 +7,11 @@ from dataclasses import dataclass, replace
 from math import isfinite
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import PairedDifference, format_effect_with_error, format_in_metric_scale
+from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE, Endpoint, get_endpoint
 from minrl.analysis.measures.headlines import classify_metric, is_accuracy
 from minrl.analysis.measures.metric_aliases import split_into_word_set
-from minrl.analysis.measures.number_format import format_metric_value, format_share_in_points
+from minrl.analysis.measures.number_format import format_metric_value
 
 
 @dataclass(frozen=True)
@@ -42,6 +42,10 @@ class NumberFormat:
     def subtraction(self) -> str:
         """``points above``, or ``minus`` for a metric without a unit."""
         return f"{self.unit} above" if self.unit else "minus"
+
+    def add_unit(self, heading: str) -> str:
+        """The heading of a column or a row of differences, with their unit if they have one."""
+        return f"{heading}, {self.unit}" if self.unit else heading
 
     def number(self, value: float, sign: str = "") -> str:
         """Points have one decimal, or two if they would look like 0. Empty unless the value is finite."""
@@ -116,26 +120,3 @@ def format_in_points(difference: PairedDifference, value: float, sign: str = "+"
     Other metrics keep their unit.
     """
     return NumberFormat(percentage_point_size(difference), difference.scale).number(value, sign) or "-"
-
-
-def is_share_of_correct(difference: PairedDifference) -> bool:
-    """Whether the values are accuracies between 0 and 1, which tables multiply by 100."""
-    return difference.scale <= 1 and percentage_point_size(difference) == 0.01
-
-
-def format_table_number(difference: PairedDifference, value: float, digits: int = 4, sign: str = "+") -> str:
-    """Like `format_in_metric_scale`, but an accuracy is in points, with the same precision."""
-    if is_share_of_correct(difference):
-        return format_share_in_points(value, digits, sign)
-    return format_in_metric_scale(difference, value, digits, sign)
-
-
-def format_table_effect(difference: PairedDifference, digits: int = 3) -> str:
-    """Like `format_effect_with_error`, but an accuracy is in points: ``+1.8 ± 0.8``."""
-    return format_effect_with_error(difference, digits, format_table_number)
-
-
-def add_table_unit(heading: str, difference: PairedDifference) -> str:
-    """The heading with the unit of `format_table_number`, if there is one."""
-    unit = "points" if is_share_of_correct(difference) else difference.unit
-    return f"{heading}, {unit}" if unit else heading

@@ -15,8 +15,8 @@ from minrl.analysis.compare.baseline_table import AVERAGED_WEIGHTS_NOTE, Endpoin
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, describe_endpoint
 from minrl.analysis.compare.notes import RUN_NOTE_KINDS, exclude_note_kinds
-from minrl.analysis.compare.percentage_points import NumberFormat, choose_endpoint_format, choose_number_format
-from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
+from minrl.analysis.compare.percentage_points import NumberFormat, choose_endpoint_format
+from minrl.analysis.compare.ranking import AdjustedDifference
 from minrl.analysis.compare.result_table import (
     NOT_COMPARED,
     RATIO,
@@ -29,7 +29,7 @@ from minrl.analysis.compare.result_table import (
 from minrl.analysis.measures.benchmarks import find_untrained_variant
 from minrl.analysis.measures.endpoints import METRIC_PREFIX, Endpoint
 from minrl.analysis.measures.histories import complete_metric_key
-from minrl.analysis.measures.named_evaluations import EvaluationColumn, list_evaluation_columns
+from minrl.analysis.measures.named_evaluations import EvaluationColumn
 from minrl.analysis.measures.outcomes import is_averaged_weights_key
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
@@ -51,21 +51,20 @@ def describe_compared_column(comparisons: Comparisons, column: EndpointColumn, r
     """The means and the differences at one endpoint, with their verdicts."""
     differences = [result.difference for result in column.ranked]
     first = next((difference for difference in differences if difference.n), differences[0])
-    is_ratio = all(difference.ratio for difference in differences if difference.has_numbers) and first.ratio is not None
-    numbers = choose_number_format(differences)
+    numbers = column.numbers
     sides = list_sides(differences)
     # A single pair and contrasts are not compared with all variants, so their means do not follow these comparisons.
     is_complete = sides.keys() == set(comparisons.variants)
     means = _describe_means(comparisons, column.endpoint, sides, numbers, first.against if is_complete else None)
     cells, definition = dict(means.cells), column.definition
     for result in column.ranked:
-        of, cell = result.difference.of, describe_difference(result, numbers, is_ratio)
+        of, cell = result.difference.of, column.describe_cell(result)
         cells[of] = _add_means(replace(cell, remark=_format_remark(result, cell, definition.label, numbers)), cells[of])
     return replace(
         _name_column(means, definition, role),
         cells=cells,
-        unit=RATIO if is_ratio else numbers.unit,
-        title=_format_title(column, first, numbers, is_ratio),
+        unit=RATIO if column.is_ratio else numbers.unit,
+        title=_format_title(column, first),
     )
 
 
@@ -222,18 +221,6 @@ def describe_side_columns(
             yield replace(column, heading=heading, name=f"share of responses that are {heading}", unit="")
 
 
-def compare_named_evaluations(comparisons: Comparisons, main: EndpointColumn) -> dict[EvaluationColumn, EndpointColumn]:
-    """The rows of the main result in each named evaluation. Each is corrected for its own rows."""
-    if comparisons.budget is not XAxis.step:
-        return {}
-    compared = {}
-    for evaluation in list_evaluation_columns(comparisons.runs):
-        differences = [comparisons.try_compare(*result.difference.sides, evaluation.endpoint) for result in main.ranked]
-        level = fmean(comparisons.variant_mean(variant, evaluation.endpoint) for variant in differences[0].sides[1])
-        compared[evaluation] = EndpointColumn(evaluation.endpoint, level, apply_holm_correction(differences))
-    return compared
-
-
 def name_evaluation_column(column: ResultColumn, evaluation: EvaluationColumn) -> ResultColumn:
     """The column under the name of its evaluation."""
     notes = [f"{evaluation.note}."] if evaluation.note else []
@@ -269,23 +256,23 @@ def _list_used_runs(difference: PairedDifference) -> list[str | None]:
 # --- words ------------------------------------------------------------------------------------------------------------
 
 
-def _format_title(column: EndpointColumn, first: PairedDifference, numbers: NumberFormat, is_ratio: bool) -> str:
+def _format_title(column: EndpointColumn, first: PairedDifference) -> str:
     words = column.definition.timed_subject + first.budget.at_equal
-    relation = "times that of" if is_ratio else numbers.subtraction
+    relation = "times that of" if column.is_ratio else column.numbers.subtraction
     title = f"{capitalize_title(words, first)}, {relation} {format_side(first.sides[1])}"
     if first.ratio is None:
-        title += format_baseline_mean(column, numbers)
+        title += format_baseline_mean(column)
     if any(result.difference.has_interval for result in column.ranked):
-        title += ", 95% interval" if is_ratio else f", {PLUS_MINUS} 95%"
+        title += ", 95% interval" if column.is_ratio else f", {PLUS_MINUS} 95%"
     if first.direction < 0:
         title += "; lower is better"
     return title
 
 
-def format_baseline_mean(column: EndpointColumn, numbers: NumberFormat) -> str:
+def format_baseline_mean(column: EndpointColumn) -> str:
     """The baseline's mean in brackets, unless the rows are compared with it at different steps."""
     ends = {result.difference.until for result in column.ranked if result.difference.n}
-    return f" ({numbers.mean(column.level)})" if isfinite(column.level) and len(ends) <= 1 else ""
+    return f" ({column.numbers.mean(column.level)})" if isfinite(column.level) and len(ends) <= 1 else ""
 
 
 def capitalize_title(words: str, difference: PairedDifference) -> str:

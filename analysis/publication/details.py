@@ -9,7 +9,6 @@ from minrl.analysis.compare.advice import format_next_step_lines
 from minrl.analysis.compare.baseline_table import (
     EndpointColumn,
     build_difference_tables,
-    compare_with_baseline,
     describe_hidden_metrics,
     format_table_legend,
     list_table_notes,
@@ -17,24 +16,18 @@ from minrl.analysis.compare.baseline_table import (
 from minrl.analysis.compare.brief import describe_answer
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.contrast import (
-    build_changes_table,
     build_endpoints_table,
-    build_narrow_changes_table,
     build_settings_table,
     compare_at_all_endpoints,
-    compare_single_changes,
     format_contrast_legend,
     has_standard_endpoints,
     list_contrast_notes,
     summarize_contrast,
 )
 from minrl.analysis.compare.dependence import build_axis_value_tables, describe_equal_token_changes
-from minrl.analysis.compare.percentage_points import add_table_unit
 from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
-from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
-from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_primary_endpoints
-from minrl.analysis.measures.outcomes import has_single_runs
+from minrl.analysis.measures.named_evaluations import list_evaluation_columns
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.tables.benchmarks import (
     compute_benchmark_differences,
@@ -43,8 +36,6 @@ from minrl.analysis.publication.tables.benchmarks import (
     list_benchmark_run_notes,
 )
 from minrl.analysis.runs.settings import (
-    explain_no_ablation_pair,
-    list_ablation_pairs,
     list_differing_settings,
     select_studied_settings,
 )
@@ -56,48 +47,10 @@ from minrl.core.text_table import TextTable
 PIPE_WIDTH = 250  # characters; in files and pipes, each row is one line
 
 
-def print_single_change_pairs(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None) -> None:
-    """Prints the pairs of variants that differ in one part. Without any, prints all differences from the baseline."""
-
-    console = open_console()
-    no_pairs_reason = explain_no_ablation_pair(comparisons.runs)
-    is_single = not comparisons.runs.are_trials and has_single_runs(comparisons.runs)
-    can_show_pairs = len(choose_primary_endpoints(comparisons.runs)) == 1 and not (metrics or is_single)
-    if (no_pairs_reason is not None or not can_show_pairs) and len(comparisons.variants) > 1:
-        if no_pairs_reason is not None and comparisons.runs.are_trials:
-            console.print(f"{no_pairs_reason}; so here is every variant minus one:\n")
-        print_all_differences(
-            comparisons,
-            compare_with_baseline(comparisons, choose_baseline(comparisons.runs), metrics),
-            markdown,
-            bool(metrics),
-        )
-        return
-    if no_pairs_reason is None and all(pair.together for pair in list_ablation_pairs(comparisons.runs)):
-        # This happens with unrelated methods.
-        print_all_differences(
-            comparisons,
-            compare_with_baseline(comparisons, choose_baseline(comparisons.runs)),
-            markdown,
-            are_named=False,
-        )
-    pairs, left_out = compare_single_changes(comparisons)
-    console.print(f"Variants that differ in one part, by {add_table_unit(pairs[0][1].label, pairs[0][1])}:")
-    table = build_changes_table(pairs)
-    if console.is_terminal and not markdown and open_console(width=PIPE_WIDTH).measure(table).maximum > console.width:
-        table = build_narrow_changes_table(pairs)
-    _print_table(table, markdown)
-    _print_lines(format_contrast_legend([difference for _, difference in pairs]), markdown, "dim")
-    for line in left_out:
-        _print_lines(line, markdown)
-    _print_omitted_metrics(comparisons, choose_headline_endpoints(comparisons.runs)[:1], markdown)
-
-
 def print_all_differences(
     comparisons: Comparisons, columns: Sequence[EndpointColumn], markdown: bool, are_named: bool
 ) -> None:
     """Prints every variant minus the baseline, in detail. `are_named` means that the user chose the columns."""
-
     differences = [ranked.difference for ranked in columns[0].ranked]
     against = differences[0].against
     has_no_contrasts = all(len(side) == 1 for difference in differences for side in difference.sides)
@@ -133,7 +86,7 @@ def print_all_differences(
     shown_endpoints = [column.endpoint for column in columns]
     if has_benchmarks:
         shown_endpoints.extend(comparisons.benchmarks.values())
-    _print_omitted_metrics(comparisons, shown_endpoints, markdown)
+    _print_omissions(comparisons, shown_endpoints, markdown)
     console.print()
     if has_benchmarks and not benchmarks_first:
         _print_benchmarks(comparisons, against, markdown, columns)
@@ -144,8 +97,7 @@ def print_all_differences(
 
 
 def _print_ablation(comparisons: Comparisons, main: EndpointColumn, markdown: bool) -> None:
-
-    if ablation := measure_ablation(comparisons, main):
+    if ablation := measure_ablation(comparisons, main, any_pairs=True):
         _print_table(ablation.table, markdown)
         _print_lines("\n".join([*ablation.legend, ""]), markdown)
 
@@ -154,7 +106,6 @@ def _print_benchmarks(
     comparisons: Comparisons, against: str, markdown: bool, columns: Sequence[EndpointColumn]
 ) -> None:
     """Prints every variant on every benchmark, with the notes on runs that the table of `columns` lacks."""
-
     runs = comparisons.runs
     differences = compute_benchmark_differences(comparisons, against)
     text = format_score_table(
@@ -200,7 +151,6 @@ def _split_columns_to_fit(rows: Sequence[Sequence[str]], width: int) -> list[lis
 
 def _build_tables_that_fit(columns: Sequence[EndpointColumn], names: Mapping[str, str], width: int) -> list[TextTable]:
     """Splits the columns into as few tables as possible that each fit in `width` characters."""
-
     wide_console = open_console(width=100 * PIPE_WIDTH)
     for max_columns in range(len(columns), 1, -1):
         tables = build_difference_tables(columns, names, max_columns)
@@ -211,7 +161,6 @@ def _build_tables_that_fit(columns: Sequence[EndpointColumn], names: Mapping[str
 
 def print_pair_details(comparisons: Comparisons, columns: Sequence[EndpointColumn], markdown: bool) -> None:
     """Prints how two variants differ in their settings and at each endpoint."""
-
     if not has_standard_endpoints(comparisons.runs):
         print_all_differences(comparisons, columns, markdown, False)
         return
@@ -236,39 +185,37 @@ def print_pair_details(comparisons: Comparisons, columns: Sequence[EndpointColum
         _print_lines(line, markdown)
     _print_next_step(comparisons, apply_holm_correction(list(by_endpoint.values())[:1]), markdown)
     _print_lines(f"\n{format_contrast_legend(list(by_endpoint.values()))}", markdown, "dim")
-    _print_omitted_metrics(comparisons, list(by_endpoint), markdown)
+    _print_omissions(comparisons, list(by_endpoint), markdown)
     console.print()
     _print_axis_value_tables(comparisons, against, next(iter(by_endpoint)), markdown)
     _print_noise_note(comparisons, [variant] if by_endpoint[next(iter(by_endpoint))].is_tested else [], against)
 
 
 def _print_next_step(comparisons: Comparisons, ranked: Sequence[AdjustedDifference], markdown: bool) -> None:
-
     for line in format_next_step_lines(comparisons, ranked):
         _print_lines(line, markdown)
 
 
 def _print_axis_value_tables(comparisons: Comparisons, against: str, endpoint: str, markdown: bool) -> None:
-
     for table in build_axis_value_tables(comparisons, against, endpoint):
         _print_table(table, markdown)
         open_console().print()
 
 
-def _print_omitted_metrics(comparisons: Comparisons, endpoints: Sequence[str], markdown: bool) -> None:
-
+def _print_omissions(comparisons: Comparisons, endpoints: Sequence[str], markdown: bool) -> None:
+    """Prints the questions that evaluations leave out, and the metrics that the tables lack."""
+    for note in dict.fromkeys(column.note for column in list_evaluation_columns(comparisons.runs) if column.note):
+        _print_lines(f"{note}.", markdown)
     if (line := describe_hidden_metrics(comparisons, list(map(comparisons.resolve_endpoint, endpoints)))) is not None:
         _print_lines(line, markdown, "dim")
 
 
 def _print_noise_note(comparisons: Comparisons, variants: Sequence[str], against: str) -> None:
-
     if (line := comparisons.describe_evaluation_noise(variants, against)) is not None:
         open_console().print(line)
 
 
 def _print_table(table: TextTable, markdown: bool) -> None:
-
     console = open_console()
     if markdown:
         console.print(f"\n{table.markdown(padded=True)}\n", soft_wrap=True)
@@ -278,6 +225,5 @@ def _print_table(table: TextTable, markdown: bool) -> None:
 
 def _print_lines(text: str, markdown: bool, style: str = "") -> None:
     """Prints text, and escapes it for Markdown if needed, because it may contain the user's names."""
-
     for line in text.split("\n"):
         open_console().print(escape_markdown(line) if markdown else line, style=style)

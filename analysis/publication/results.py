@@ -6,12 +6,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from minrl.analysis.compare.baseline_table import EndpointColumn, compare_with_baseline
+from minrl.analysis.compare.baseline_table import EndpointColumn, compare_named_evaluations, compare_with_baseline
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.ranking import rank_variants_by_endpoint
 from minrl.analysis.compare.result_columns import (
-    compare_named_evaluations,
     describe_compared_column,
     describe_side_columns,
     name_evaluation_column,

@@ -7,7 +7,6 @@ from typing import Any
 from minrl.analysis.compare.contrast import (
     compare_at_all_endpoints,
     list_contrast_notes,
-    order_endpoints,
     summarize_contrast,
 )
 from minrl.analysis.compare.difference import PairedDifference
@@ -35,9 +34,9 @@ def contrast(session: DashboardSession, of: str, against: str | None = None, bud
     headline = next(iter(compared))
     by_endpoint = {name: difference for name, difference in compared.items() if difference.n or name == headline}
     settings = list_differing_settings(snapshot.settings, of, baseline)
-    first, *others = (by_endpoint[name] for name in order_endpoints(by_endpoint) if name in by_endpoint)
-    columns = snapshot.result.select_columns("side", "evaluation") if budget_axis is XAxis.step else []
-    evaluations = [
+    first, *others = by_endpoint.values()
+    columns = snapshot.result.select_columns("side") if budget_axis is XAxis.step else []
+    side = [
         comparisons.try_compare(of, baseline, column.endpoint)
         for column in columns
         if column.endpoint not in by_endpoint and any(cell.effect for cell in column.cells.values())
@@ -48,7 +47,7 @@ def contrast(session: DashboardSession, of: str, against: str | None = None, bud
         "sentence": summarize_contrast(by_endpoint),
         "notes": [*list_contrast_notes(by_endpoint), *describe_test_methods(by_endpoint.values())],
         "settings": [{"key": setting.key, "first": setting.first, "second": setting.second} for setting in settings],
-        "rows": list(map(_build_difference_row, (first, *evaluations, *others))),
+        "rows": list(map(_build_difference_row, (first, *side, *others))),
     }
 
 

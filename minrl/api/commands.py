@@ -10,7 +10,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.contrast import has_detail_view
 from minrl.analysis.figures import METRIC_KEYS
 from minrl.analysis.figures.printing import check_figure_width
@@ -153,11 +152,10 @@ class TableResult:
     figure_folder: Path | None
 
 
-def run_compare(request: CompareRequest, notes: NoteLogger) -> str | Gate | TableResult | Comparisons:
+def run_compare(request: CompareRequest, notes: NoteLogger) -> str | Gate | TableResult:
     """Compares, and writes all files except the figure. They come first, because a closed pipe may end the output.
 
-    Returns the text of a view or of a saved baseline, a gate, or a table. Without a baseline, the details are about
-    the pairs of variants that differ in one part; it then returns their estimator.
+    Returns the text of a view or of a saved baseline, a gate, or a table.
     """
     request = request.with_baseline()
     request.check()
@@ -191,7 +189,7 @@ def _read_study_for_compare(request: CompareRequest, notes: NoteLogger) -> Study
     return study
 
 
-def _build_and_save_table(request: CompareRequest, study: Study, at: Mapping[str, Any]) -> TableResult | Comparisons:
+def _build_and_save_table(request: CompareRequest, study: Study, at: Mapping[str, Any]) -> TableResult:
     table = study.table(
         request.against,
         of=request.of,
@@ -204,9 +202,8 @@ def _build_and_save_table(request: CompareRequest, study: Study, at: Mapping[str
     publication = table.publication() if request.files else None
     if request.draws_figure:
         check_no_contrast(table.of, table.against)
-    needs_baseline = (request.as_json or request.files or request.is_brief) and len(table.comparisons.variants) > 1
-    if not request.against and not needs_baseline:
-        return table.comparisons
+    if not request.against and len(variants := table.comparisons.variants) < 2:
+        raise ConfigError(f"it takes two variants, and all runs are of {variants[0]}: add a variant or another source")
     table.columns  # noqa: B018  # raises before a file is written if no variant can be compared
     if publication is not None:
         publication.save(**request.files)

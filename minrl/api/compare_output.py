@@ -25,12 +25,8 @@ def print_comparison(request: CompareRequest, notes: NoteLogger) -> int:
         return result.exit_code
     if isinstance(result, TableResult):
         _print_table(result, request, notes)
-    elif isinstance(result, str):
-        typer.echo(result)
     else:
-        from minrl.analysis.publication.details import print_single_change_pairs
-
-        print_single_change_pairs(result, request.markdown, request.metric)
+        typer.echo(result)
     return 0
 
 

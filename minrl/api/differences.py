@@ -10,7 +10,12 @@ from typing import TYPE_CHECKING
 import pandas as pd
 
 from minrl.analysis.compare.ablation import AblationTable, measure_ablation
-from minrl.analysis.compare.baseline_table import EndpointColumn, build_difference_frame, compare_with_baseline
+from minrl.analysis.compare.baseline_table import (
+    EndpointColumn,
+    build_difference_frame,
+    compare_named_evaluations,
+    compare_with_baseline,
+)
 from minrl.analysis.compare.brief import Brief, build_brief
 from minrl.analysis.compare.comparisons import Comparisons, Side
 from minrl.analysis.compare.json_record import JsonRecord, build_table_record
@@ -54,8 +59,13 @@ class DifferenceTable:
 
     @cached_property
     def columns(self) -> list[EndpointColumn]:
-        """The differences, grouped by endpoint."""
-        return compare_with_baseline(self.comparisons, self.against, self.metrics, self.of)
+        """The differences, grouped by endpoint. Unless you have named metrics, the named evaluations come last."""
+        columns = compare_with_baseline(self.comparisons, self.against, self.metrics, self.of)
+        if self.metrics:
+            return columns
+        shown = {column.endpoint for column in columns}
+        evaluations = compare_named_evaluations(self.comparisons, columns[0]).values()
+        return [*columns, *(column for column in evaluations if column.endpoint not in shown)]
 
     @property
     def frame(self) -> pd.DataFrame:

@@ -130,7 +130,7 @@ def compare_command(
     [bold]minrl compare my_ablation --against grpo[/]               every variant minus GRPO, and each part's effect
     [bold]minrl compare my_ablation --of no_std --against grpo[/]   two variants, with a figure
     [bold]minrl compare my_ablation --of a,b --against c,d[/]       a contrast: the mean of two minus that of two others
-    [bold]minrl compare my_ablation --details[/]                    pairs of variants that differ in one part
+    [bold]minrl compare my_ablation --details[/]                    all metrics, with intervals and the method
     [bold]minrl compare papers.zip:learning_rate --at optim.lr_scale=3[/]
     [bold]minrl compare results/[/]                                 a folder with logs of another trainer
     [bold]minrl compare scores.csv --against grpo[/]                a table of scores: a row for each variant and seed

@@ -77,7 +77,7 @@ def test_figures_have_the_metrics_of_the_runs_and_no_empty_panel(tmp_path: Path,
     print_pair_details(two, compare_with_baseline(two, "Baseline"), markdown=False)
     write_difference_figure(two, "Baseline", tmp_path, png=False)
     assert (tmp_path / "differences.html").is_file()
-    assert "+1.00e-06" in capsys.readouterr().out
+    assert "\N{MULTIPLICATION SIGN}2.00" in capsys.readouterr().out
 
 
 def test_remarks_of_comparisons_reach_figures_tables_and_the_page(tmp_path: Path, monkeypatch) -> None:

@@ -13,10 +13,10 @@ from minrl.analysis.compare.baseline_table import LATE_MEAN, list_all_variants, 
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PLUS_MINUS
 from minrl.analysis.compare.percentage_points import (
-    add_table_unit,
-    format_table_effect,
+    choose_number_format,
 )
 from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
+from minrl.analysis.compare.result_table import describe_difference
 from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, choose_mean_heading, find_untrained_variant
 from minrl.analysis.measures.number_format import compute_display_scale, format_metric_value, format_share_in_points
@@ -139,14 +139,15 @@ def format_score_table(
             row.append(text)
         if mean_column is not None and with_difference:
             mean_difference = ranked.get((str(grid_cell), mean_column))
-            row.append(format_table_effect(mean_difference.difference) if mean_difference else "")
+            row.append(describe_difference(mean_difference.difference).text if mean_difference else "")
         if has_runs:
             row.append(_format_run_count(method_rows))
         rows.append(row)
     with_k = runs.use_minrl_trainer or len({k for name, k in sets.items() if name != mean_column} - {0}) > 1
     head = [_format_column_heading(name, k if with_k and name != mean_column else 0, runs) for name, k in sets.items()]
     if mean_column is not None and with_difference:
-        head.append(add_table_unit(f"{mean_column} minus {against}", next(iter(ranked.values())).difference))
+        numbers = choose_number_format([next(iter(ranked.values())).difference])
+        head.append(numbers.add_unit(f"{mean_column} minus {against}"))
     if has_runs:
         head.append("runs")
     note = _build_table_note(table, runs, against if has_stars else "", intervals, with_difference)

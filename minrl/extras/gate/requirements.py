@@ -436,7 +436,7 @@ def format_requirement_result(result: RequirementResult) -> list[str]:
     interval = (
         f"95% interval {format_confidence_interval(difference)}"
         if difference.is_tested
-        else format_fallback_interval(difference, 4)
+        else format_fallback_interval(difference)
     )
     is_paired = difference.method is ComparisonMethod.paired
     runs = pluralize(difference.n, "seed") if is_paired else "{} and {} runs".format(*difference.counts)

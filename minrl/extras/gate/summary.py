@@ -77,7 +77,7 @@ def _format_requirement_row(record: JsonRecord, difference: PairedDifference) ->
     if record["incomplete"] or (difference.failure and not difference.has_numbers):
         return [*row, "-", "-", "-"]
     bounds = (format_in_metric_scale(difference, bound) for bound in (difference.low, difference.high))
-    interval = " to ".join(bounds) if difference.has_interval else format_fallback_interval(difference, 4)
+    interval = " to ".join(bounds) if difference.has_interval else format_fallback_interval(difference)
     runs = (
         f"{difference.n} pairs"
         if difference.method is ComparisonMethod.paired

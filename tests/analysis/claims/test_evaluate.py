@@ -208,7 +208,7 @@ def test_a_trial_of_two_sweeps_counts_once(planted: Planted) -> None:
 
 def test_a_unit_with_several_values_of_an_axis_counts_once(planted: Planted) -> None:
     world = {"raft": {}, "raftpp_no_clip": {}}
-    several = [planted(world, range(5), axes={"optim.lr_scale": x}, sweep=str(x)) for x in (0.5, 2.0)]
+    several = [planted(world, range(5), axes={"rollout.n": x}, sweep=str(x)) for x in (2, 8)]
     finding = judged(*several, only=5)[5].findings[0]
     alone = [judged(each, only=5)[5].findings[0].pairs.values for each in several]
     assert finding.pairs.values.tolist() == pytest.approx(np.mean(alone, axis=0).tolist())
@@ -216,7 +216,7 @@ def test_a_unit_with_several_values_of_an_axis_counts_once(planted: Planted) -> 
 
 def test_runs_at_the_reference_are_preferred(planted: Planted) -> None:
     world = {"raft": {}, "raftpp_no_clip": {}}
-    several = [planted(world, range(5), axes={"optim.lr_scale": x}, sweep=str(x)) for x in (1.0, 3.0)]
+    several = [planted(world, range(5), axes={"rollout.n": x}, sweep=str(x)) for x in (4, 8)]
     values = judged(*several, only=5)[5].findings[0].pairs.values
     assert values.tolist() == judged(several[0], only=5)[5].findings[0].pairs.values.tolist()
 

@@ -54,16 +54,18 @@ def test_a_table_at_another_budget_names_it(
     assert "'tokns' must be one of" in capsys.readouterr().err
 
 
-@pytest.mark.long
-def test_without_two_names_each_change_of_one_setting_is_one_line(
+def test_the_details_have_the_numbers_of_the_short_form_and_each_change_of_one_part(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert compare(monkeypatch, str(BUILT_IN_ARCHIVE), "--at", "rollout.n=8") == 0
-    lines = capsys.readouterr().out.splitlines()
-    assert lines[1].split()[0] == "variants"
-    number = r"[+-]\d\.\d+"
-    row = rf"reinforce_rej_std - reinforce_rej +{number}  {number} to {number}  0\.\d+  10 +{number}  "
-    assert re.fullmatch(rf"{row}algorithm\.normalize: none → group_std", lines[2].rstrip())
+    sweep = f"{BUILT_IN_ARCHIVE}:positive_only"
+    assert compare(monkeypatch, sweep) == 0
+    lines = [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]
+    brief = open_study(sweep).table().brief
+    for column in brief.select_columns("main", "training"):
+        for row in brief.rows[1:]:
+            text = column.cells[row.variant].text
+            assert any(line.startswith(f"{row.variant} ") and f" {text}" in line for line in lines), text
+    assert any(line.startswith("clip_ratio_high=0.28 raftpp_clip_higher") for line in lines)
 
 
 def test_tables_fit_a_terminal(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
@@ -72,7 +74,7 @@ def test_tables_fit_a_terminal(monkeypatch: pytest.MonkeyPatch, capsys: pytest.C
     assert compare(monkeypatch, str(BUILT_IN_ARCHIVE), "--at", "rollout.n=8") == 0
     printed = re.sub(r"\x1b\[[\d;]*m", "", capsys.readouterr().out)
     assert max(map(len, printed.splitlines())) <= 80
-    assert "group_std" in printed
+    assert "One part at a time" in printed
 
 
 def test_one_name_puts_every_variant_beside_it(
@@ -87,11 +89,11 @@ def test_one_name_puts_every_variant_beside_it(
     rows = {first: rest for first, *rest in cells[: [row[0] for row in cells].index("method")]}  # then come the sets
     assert set(rows) == {"minus grpo", *found.runs["variant"]}
     late = found.metrics.query("variant == 'grpo' and key == 'rollout/entropy' and step > 37.5")["value"]
-    assert float(rows["grpo"][2]) == pytest.approx(late.mean(), abs=1e-4)
+    assert float(rows["grpo"][2]) == pytest.approx(late.mean(), abs=1e-3)
     alone = found.compare("reinforce", "grpo", "kl_late")
-    effect, _, half = rows["reinforce"][3].removesuffix(" *").partition(" ± ")
-    assert float(effect) == pytest.approx(alone.effect, abs=1e-4)
-    assert float(half) == pytest.approx(alone.high - alone.effect, abs=1e-4)
+    assert rows["reinforce"][3].removesuffix(" *") == "\N{MULTIPLICATION SIGN}{:.2f} ({:.2f} to {:.2f})".format(
+        *alone.ratio
+    )
     assert lines[-1] == str(file)
     table = pd.read_csv(file).set_index(["endpoint", "of"])
     assert table.loc[(alone.endpoint, "reinforce"), ["effect", "low", "high"]].tolist() == pytest.approx(
@@ -145,8 +147,8 @@ def test_where_no_two_differ_in_one_setting_each_is_put_beside_one(
 ) -> None:
     assert compare(monkeypatch, "pair", "--runs-dir", str(store.runs_dir)) == 0
     told = capsys.readouterr().out
-    assert told.startswith("no two variants differ in one part alone: grpo and raftpp differ in none")
-    assert "minus grpo" in told
+    assert told.startswith("minus grpo")
+    assert "One part at a time" not in told
 
 
 def test_one_variant_alone_is_compared_with_nothing(

@@ -18,8 +18,8 @@ def test_a_table_of_final_scores_is_compared_by_seed(minrl: Minrl) -> None:
     assert done.returncode == 0, done.stderr
     rows = [line.split() for line in done.stdout.splitlines()]
     assert ["minus", "grpo", "held-out", "accuracy,", "points"] in rows
-    assert ["grpo", "64.50%"] in rows
-    assert ["raftpp", "-3.50", "\N{PLUS-MINUS SIGN}", "4.55"] in rows
+    assert ["grpo", "64.5%"] in rows
+    assert ["raftpp", "-3.5", "\N{PLUS-MINUS SIGN}", "4.5"] in rows
 
 
 def test_a_table_without_settings_is_compared_with_grpo(minrl: Minrl) -> None:

@@ -123,7 +123,7 @@ def test_a_contrast_is_a_t_test_of_one_number_for_each_seed(minrl, tmp_path):
         [record] = json.loads(minrl("compare", "s.csv", *sides, "--json").stdout)["comparisons"]
         assert record["p"] == pytest.approx(expected.pvalue)
         assert minrl("compare", "s.csv", *sides).stdout.startswith("the mean of c and d is better than the mean of a")
-        assert f"{100 * by_seed.mean():+.2f}" in minrl("compare", "s.csv", *sides, "--markdown").stdout
+        assert f"{100 * by_seed.mean():+.1f}" in minrl("compare", "s.csv", *sides, "--markdown").stdout
     assert minrl("compare", "s.csv", *sides, "--require", "accuracy >= 0").returncode == 2
 
 

@@ -11,11 +11,12 @@ from typing import TYPE_CHECKING
 import numpy as np
 import pytest
 
+from minrl.analysis.compare.ablation import measure_ablation
+from minrl.analysis.compare.baseline_table import compare_with_baseline
 from minrl.analysis.compare.comparisons import Comparisons, compare_variants
 from minrl.analysis.compare.contrast import (
     TABLE_ROWS,
     compare_at_all_endpoints,
-    compare_single_changes,
     summarize_contrast,
 )
 from minrl.analysis.compare.ranking import rank_variants
@@ -98,25 +99,11 @@ def three(planted: Planted) -> Runs:
     return Runs("s", runs.runs.assign(**{"algorithm.clip_ratio_high": clips}), runs.metrics, (), runs.points)
 
 
-def test_changes_of_one_setting_are_found_and_the_clearest_comes_first(three: Runs) -> None:
-    by_switch, left_out = compare_single_changes(Comparisons([three]))
-    assert {(pair.of, pair.against) for pair, _ in by_switch} == {("fast", "slow"), ("fast", "grpo")}
-    sizes = [abs(each.standardised) for _, each in by_switch]
-    assert sizes == sorted(sizes, reverse=True)
-    assert left_out == []
-
-
-def test_a_change_without_a_pair_of_runs_is_reported(three: Runs) -> None:
+def test_one_changed_setting_is_no_ablation_but_the_details_have_it(three: Runs) -> None:
     state = three.runs["state"].mask(three.runs["variant"] == "slow", "running")
-    by_switch, left_out = compare_single_changes(Comparisons([replace(three, runs=three.runs.assign(state=state))]))
-    assert [pair.against for pair, _ in by_switch] == ["grpo", "slow"]
-    assert (by_switch[1][1].n, by_switch[1][1].untested) == (0, "no finished run of slow; slow not finished")
-    assert any("slow" in line and "not finished" in line for line in left_out)
-
-
-def test_where_no_two_differ_in_one_part_alone_the_nearest_are_named(three: Runs) -> None:
-    rates = [1e-3 if variant == "fast" else 1e-4 for variant in three.runs["variant"]]
-    both = replace(three, runs=three.runs.assign(**{"optim.lr": rates})).select(["grpo", "fast"])
-    message = r"grpo and fast differ in algorithm\.clip_ratio_high, optim\.lr; name any two by --of and --against"
-    with pytest.raises(ConfigError, match=message):
-        compare_single_changes(Comparisons([both]))
+    comparisons = Comparisons([replace(three, runs=three.runs.assign(state=state))])
+    [main, *_] = compare_with_baseline(comparisons, "grpo")
+    assert measure_ablation(comparisons, main) is None
+    columns = measure_ablation(comparisons, main, any_pairs=True).columns
+    assert list(zip(columns["variant"], columns["baseline"], strict=True)) == [("fast", "grpo"), ("slow", "fast")]
+    assert (columns["change"][0], columns["effect"][1]) == ("clip_ratio_high=0.28", "no test")

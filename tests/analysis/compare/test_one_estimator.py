@@ -79,7 +79,7 @@ def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
 
     printed = minrl("compare", sweep, "--against", against, "--markdown").stdout
     lines = [[cell.strip() for cell in line.split("|")[1:3]] for line in printed.splitlines() if line.startswith("|")]
-    assert dict(lines[3 : 3 + len(rows)]) == cells(2, 100)
+    assert dict(lines[3 : 3 + len(rows)]) == {of: in_points(cell) for of, cell in cells(LOSSLESS_DIGITS).items()}
     assert escape_markdown(answer) in " ".join(printed.split())
 
     finding = study.figure("differences", against=against).layout.meta["finding"]
@@ -110,7 +110,7 @@ def test_runs_of_two_trainers_have_one_difference(minrl: Minrl, tmp_path: Path) 
 
     printed = minrl("compare", *sweeps, "--of", "grpo", "--against", "trl", "--accept-differences", "--details").stdout
     rows = {line.partition("  ")[0]: line for line in printed.splitlines()}
-    assert f"{100 * difference.low:+.2f} to {100 * difference.high:+.2f}" in rows["held-out accuracy, points"]
+    assert f"{PM} {100 * difference.half_width:.1f}" in rows["held-out accuracy, points"]
     assert "trl: 5 without a value" in rows["late KL to the base, nats"]  # TRL logs another estimator
 
 

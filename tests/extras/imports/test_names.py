@@ -88,4 +88,5 @@ def test_cells_that_give_no_value_are_named(minrl: Minrl, tmp_path: Path, cells:
 def test_lists_in_a_table_are_text(minrl: Minrl, tmp_path: Path) -> None:
     rows = [{"variant": v, "seed": s, "accuracy": len(v) / 4, "tags": [v, s]} for v in ("a", "bb") for s in range(3)]
     (tmp_path / "t.json").write_text(json.dumps(rows))
-    assert "+25.00" in minrl("compare", str(tmp_path / "t.json"), "--against", "a", "--details").stdout
+    record = json.loads(minrl("compare", str(tmp_path / "t.json"), "--against", "a", "--json").stdout)
+    assert [entry["difference"] for entry in record["comparisons"]] == [0.25]

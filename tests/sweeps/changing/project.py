@@ -116,9 +116,9 @@ class Project(Study):
         return super().submit("--allow-command", *options, codes=codes)
 
     def compare(self, *sources):
-        """The comparisons with the variant a."""
+        """The comparisons with the variant a, in the planned evaluation and in training."""
         printed = self.minrl("compare", *(sources or [self.name]), "--against", "a", "--json", "--no-png")
-        return json.loads(printed)["comparisons"]
+        return [entry for entry in json.loads(printed)["comparisons"] if entry["evaluation"] is None]
 
     def list_lines(self, *sources):
         """The notes on origins, and the reasons for which an origin prevents a verdict on accuracy."""

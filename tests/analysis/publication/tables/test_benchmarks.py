@@ -41,7 +41,7 @@ def test_levels_mean_and_the_untrained_variant() -> None:
     mean = table[table["set"] == "mean"].set_index("point")
     assert mean["mean"].to_dict() == {"qwen": 32, "grpo": 48, "dapo": 55}
     assert mean["effect"].dropna().to_dict() == {"qwen": -16, "dapo": 7}
-    assert "| dapo | 80.00 | 30.00 | 55.00 | +7.00 |" in render_final_scores_markdown(runs)
+    assert "| dapo | 80.00 | 30.00 | 55.00 | +7.0 |" in render_final_scores_markdown(runs)
     assert sum(column.is_headline for column in compare_with_baseline(Comparisons([runs]), "grpo")) == 1
 
 
