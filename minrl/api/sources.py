@@ -31,6 +31,7 @@ from minrl.core.values import join_truncated
 from minrl.extras.imports.baseline_file import has_baseline_format
 from minrl.extras.imports.study_file.description import STUDY_FILE_NAME, find_study_file, load_study_files
 from minrl.trainer.records.plan import PLAN_FILE, find_plan_file, list_submission_files
+from minrl.trainer.records.tracking.database import query_trial_states
 from minrl.trainer.records.tracking.sweep_choice import strip_sweep_id
 
 if TYPE_CHECKING:
@@ -181,6 +182,10 @@ class _SourceClassifier:
         if file is None or file.is_file():
             try:
                 with translate_store_errors(self._uri):
+                    if (
+                        is_folder and file is not None and not query_trial_states(file, name)
+                    ):  # without importing MLflow
+                        return False
                     store = open_store(self._uri)
                     if any(
                         store.runs(name if is_folder else strip_sweep_id(name), kind) for kind in ("sweep", "trial")

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 from urllib.parse import parse_qsl, unquote
 
 from minrl.core.masking import mask_secrets
@@ -64,15 +62,6 @@ def parse_sqlite_path(uri: str) -> Path | None:
 def uri_scheme(uri: str) -> str:
     """The database or protocol: ``postgresql`` for ``postgresql+psycopg://host/database``."""
     return uri.partition("://")[0].split("+")[0]
-
-
-def get_tls_options() -> dict[str, Any]:
-    """Arguments for `requests`, so that it checks a server's certificate like MLflow's own client."""
-    insecure = os.environ.get("MLFLOW_TRACKING_INSECURE_TLS", "").lower() in ("true", "1")
-    return {
-        "verify": os.environ.get("MLFLOW_TRACKING_SERVER_CERT_PATH") or not insecure,
-        "cert": os.environ.get("MLFLOW_TRACKING_CLIENT_CERT_PATH"),
-    }
 
 
 def suggest_store_fix(uri: str, error_message: str) -> str | None:

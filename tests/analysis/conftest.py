@@ -67,6 +67,8 @@ class Store:
             for step, value in by_step.items()
         ]
         self.client.log_batch(run_id, points, [Param(name, value) for name, value in params.items()])
+        if (fixed | tags)[keys.TAG_STATE] != "running":
+            self.client.set_terminated(run_id)
         return run_id
 
     def plan(self, sweep: str, cells: Sequence[tuple[str, int]], code_hash: str = "c0de", **content: Any) -> str:

@@ -11,20 +11,6 @@ import pytest
 pytestmark = pytest.mark.upstream
 
 
-def test_revision(initialised_database: Path) -> None:
-    """Without a known revision, the small installation cannot read a store. Users: analysis/runs/stores/sqlite.py and
-    trainer/records/tracking/database.py.
-    """
-    from mlflow.store.db.utils import _get_latest_schema_revision
-
-    from minrl.analysis.runs.stores.sqlite import SUPPORTED_REVISIONS
-
-    with closing(sqlite3.connect(initialised_database)) as database:
-        [(revision,)] = database.execute("SELECT version_num FROM alembic_version")
-    assert revision == _get_latest_schema_revision()
-    assert revision in SUPPORTED_REVISIONS
-
-
 def test_locations_of_artifacts(initialised_database: Path) -> None:
     """User: trainer/records/tracking/database.py corrects these columns after a runs folder was moved."""
     from minrl.trainer.records.tracking.database import _LOCATION_COLUMNS

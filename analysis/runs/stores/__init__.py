@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-import hashlib
-import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Protocol
 
 from minrl.analysis.runs.stores.history import MetricHistory
 from minrl.core.keys import TAG_GIT_COMMIT, TAG_MINRL_COMMIT, TAG_PLANNED, TAG_SUPERSEDED
 
-_ENDED_STATUSES = ("FINISHED", "FAILED", "KILLED")
-
 
 class RunStore(Protocol):
-    """The interface of a reader: `FolderStore`, and for MLflow `SqliteStore`, `ServerStore` or `ClientStore`."""
+    """The interface of a reader: `FolderStore`, `ClientStore` for MLflow, or a combination."""
 
     identity: str
 
@@ -61,14 +57,3 @@ class StoredRun:
         """Whether no other run has replaced it, and the sweep file still includes it."""
         # Not part of a query: MLflow's != also drops runs without the tag.
         return self.tags.get(TAG_SUPERSEDED) != "true" and self.tags.get(TAG_PLANNED) != "false"
-
-
-def compute_ended_run_stamp(status: str, end_time: int | None, latest: Mapping[str, Any]) -> str | None:
-    """A `StoredRun.stamp` for stores without row numbers. Only runs that have ended get one.
-
-    latest: the newest value of each metric. These values differ if an ended run was resumed.
-    """
-    if status not in _ENDED_STATUSES:
-        return None
-    state = [status, end_time, sorted((key, str(value)) for key, value in latest.items())]
-    return hashlib.sha256(json.dumps(state).encode()).hexdigest()[:16]

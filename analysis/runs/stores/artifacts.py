@@ -6,7 +6,6 @@ import json
 import logging
 from pathlib import Path
 from typing import Any
-from urllib.parse import unquote, urlparse
 
 from minrl.analysis.runs.stores import RunStore, StoredRun
 from minrl.core.files import read_bytes
@@ -25,11 +24,6 @@ def read_json_artifact(store: RunStore, run: StoredRun, path: str) -> dict[str, 
         log.warning("%s of run %s is not JSON: %s", path, run.run_id, error)
         return None
     return parsed if isinstance(parsed, dict) else None
-
-
-def file_uri_to_path(uri: str) -> Path:
-    """The folder for a ``file:`` address or a path."""
-    return Path(unquote(urlparse(uri).path))
 
 
 def list_local_artifacts(root: Path, folder: str) -> list[str]:

@@ -1,28 +1,36 @@
-"""Reads any MLflow store through MLflow's client: databases other than SQLite, and SQLite with an unknown revision.
+"""Reads an MLflow store through MLflow's client, and never changes it.
 
-MLflow is imported only when a store is opened, because this takes seconds.
+The client needs one request for each metric of a run. So trial folders are read first, and ended runs are cached.
 """
 
 from __future__ import annotations
 
+import atexit
 import logging
 import os
 import tempfile
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
+from urllib.parse import quote
 
-from minrl.analysis.runs.stores import StoredRun, compute_ended_run_stamp
-from minrl.analysis.runs.stores.history import HistoryRow, MetricHistory, build_histories_by_run, matches_any_glob
+from minrl.analysis.runs.stores import StoredRun
+from minrl.analysis.runs.stores.artifacts import list_local_artifacts, read_local_artifact
+from minrl.analysis.runs.stores.history import MetricHistory, build_history_from_rows, matches_any_glob
 from minrl.core import keys
-from minrl.core.addresses import RUNS_PER_PAGE, describe_store_error, redact_credentials
-from minrl.core.errors import ConfigError
-from minrl.trainer.records.tracking.database import NewerStoreError
+from minrl.core.addresses import describe_store_error, parse_sqlite_path
+from minrl.trainer.records.content_hashes import hash_json
+from minrl.trainer.records.tracking.database import find_artifact_folder, has_current_schema, open_updated_copy
 from minrl.trainer.records.tracking.store import (
+    check_store_reachable,
     check_store_schema,
-    describe_newer_store,
-    list_used_experiments,
+    check_tracking_uri,
+    import_mlflow,
     open_run_files,
+    search_runs_by_tags,
 )
 
 if TYPE_CHECKING:
@@ -31,96 +39,100 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-# MLflow's client reads these variables.
-os.environ.setdefault("MLFLOW_DISABLE_TELEMETRY", "true")
-os.environ.setdefault("MLFLOW_ENABLE_ARTIFACTS_PROGRESS_BAR", "false")
+NUM_SERVER_THREADS = 4
+_ENDED_STATUSES = ("FINISHED", "FAILED", "KILLED")
 
 
 class ClientStore:
-    """minrl's experiments in the store at `uri`. Methods raise MlflowException if the store does not answer."""
+    """minrl's experiments in the store at `uri`. Use it within `translate_store_errors`."""
 
     def __init__(self, uri: str) -> None:
-        from mlflow import MlflowClient
-        from mlflow.exceptions import MlflowException
-
-        self.identity = uri
-        try:
-            check_store_schema(uri)
-            self._client: MlflowClient = MlflowClient(uri)
-        except NewerStoreError as error:
-            raise ConfigError(describe_newer_store(uri, error)) from None
-        except MlflowException as error:
-            reason = describe_store_error(error, uri).partition("\n")[0]
-            raise ConfigError(f"{redact_credentials(uri)!r} is not a store that MLflow knows: {reason}") from None
+        self._file = parse_sqlite_path(uri)
+        self.identity = uri if self._file is None else str(self._file.resolve())
+        self.client = _connect_for_reading(uri)
 
     def list_sweeps(self) -> list[str]:
-        return sorted(
-            {run.data.tags[keys.TAG_SWEEP] for run in self._search_runs("") if keys.TAG_SWEEP in run.data.tags}
-        )
+        runs = search_runs_by_tags(self.client, None, {})
+        return sorted({run.data.tags[keys.TAG_SWEEP] for run in runs if keys.TAG_SWEEP in run.data.tags})
 
     def runs(self, sweep: str, kind: str) -> list[StoredRun]:
-        quoted = sweep.replace("'", "")
-        matching = self._search_runs(f"tags.`{keys.TAG_KIND}` = '{kind}' and tags.`{keys.TAG_SWEEP}` = '{quoted}'")
-        return [_to_stored_run(run) for run in matching]
+        tags = {keys.TAG_KIND: kind, keys.TAG_SWEEP: sweep.replace("'", "")}
+        return [to_stored_run(run) for run in search_runs_by_tags(self.client, None, tags)]
 
     def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[MetricHistory]:
-        for run in runs:
-            rows = [
-                row
-                for key in run.keys
-                if matches_any_glob(key, patterns)
-                for row in self._read_history(run.run_id, key)
-            ]
-            yield from build_histories_by_run([run.run_id], rows)
+        with ThreadPoolExecutor(NUM_SERVER_THREADS if self._file is None else 1) as pool:
+            yield from pool.map(partial(self._read_history, patterns=patterns), runs)
 
     def list_artifacts(self, run: StoredRun, folder: str) -> list[str]:
         """The sorted paths of a run's artifacts in `folder`. Empty, with a warning, if they cannot be reached."""
+        if (local := self._find_local_artifacts(run)) is not None:
+            return list_local_artifacts(local, folder)
         try:
-            artifacts = open_run_files(self._client, run.artifact_uri).list_artifacts(folder)
+            artifacts = open_run_files(self.client, run.artifact_uri).list_artifacts(folder)
             return sorted(artifact.path for artifact in artifacts if not artifact.is_dir)
         except Exception as error:  # each kind of artifact store raises its own errors
             self._warn_unreadable(f"{folder}/", run, error)
             return []
 
     def read_artifact(self, run: StoredRun, path: str) -> bytes | None:
-        """An artifact of a run. None, with a warning, if it cannot be read."""
+        """An artifact of a run. None if it cannot be read, with a warning unless a local folder only lacks it."""
+        if (local := self._find_local_artifacts(run)) is not None:
+            return read_local_artifact(local, path)
         try:
             with tempfile.TemporaryDirectory() as folder:
-                file = open_run_files(self._client, run.artifact_uri).download_artifacts(path, folder)
+                file = open_run_files(self.client, run.artifact_uri).download_artifacts(path, folder)
                 return Path(file).read_bytes()
         except Exception as error:  # each kind of artifact store raises its own errors
             self._warn_unreadable(path, run, error)
             return None
 
-    def _search_runs(self, condition: str) -> list[Run]:
-        experiments = list_used_experiments(self._client)
-        if not experiments:
-            return []
-        runs: list[Run] = []
-        token = None
-        while True:
-            page = self._client.search_runs(experiments, condition, max_results=RUNS_PER_PAGE, page_token=token)
-            runs += page
-            token = page.token
-            if not token:
-                return runs
+    def _find_local_artifacts(self, run: StoredRun) -> Path | None:
+        return None if self._file is None else find_artifact_folder(self._file.resolve(), run.artifact_uri)
 
-    def _read_history(self, run_id: str, key: str) -> Iterator[HistoryRow]:
-        for point in self._client.get_metric_history(run_id, key):
-            yield run_id, key, point.step, point.value, point.timestamp
+    def _read_history(self, run: StoredRun, patterns: Sequence[str]) -> MetricHistory:
+        rows = [
+            (key, point.step, point.value, point.timestamp)
+            for key in run.keys
+            if matches_any_glob(key, patterns)
+            for point in self.client.get_metric_history(run.run_id, key)
+        ]
+        return build_history_from_rows(run.run_id, rows)
 
     def _warn_unreadable(self, path: str, run: StoredRun, error: Exception) -> None:
         reason = describe_store_error(error, self.identity).partition("\n")[0]
         log.warning("%s of run %s cannot be read: %s", path, run.run_id, reason)
 
 
-def _to_stored_run(run: Run) -> StoredRun:
+def to_stored_run(run: Run) -> StoredRun:
+    """Only a run that has ended gets a stamp. The newest values of its metrics differ if it was resumed."""
+    info, latest = run.info, {key: str(value) for key, value in sorted(run.data.metrics.items())}
+    stamp = hash_json([info.status, info.end_time, latest]) if info.status in _ENDED_STATUSES else None
     return StoredRun(
-        run.info.run_id,
-        run.data.tags,
-        run.data.params,
-        run.info.start_time,
-        run.info.artifact_uri or "",
-        sorted(run.data.metrics),
-        compute_ended_run_stamp(run.info.status, run.info.end_time, run.data.metrics),
+        info.run_id, run.data.tags, run.data.params, info.start_time, info.artifact_uri or "", list(latest), stamp
     )
+
+
+def _connect_for_reading(uri: str) -> MlflowClient:
+    """MLflow would add its newest tables to a SQLite file. So it gets the file read-only, or an updated copy."""
+    os.environ.setdefault("MLFLOW_ENABLE_ARTIFACTS_PROGRESS_BAR", "false")
+    check_tracking_uri(uri)
+    import_mlflow(uri)
+    from mlflow import MlflowClient  # after its environment is set
+
+    file = parse_sqlite_path(uri)
+    if file is None:
+        check_store_reachable(uri)
+        check_store_schema(uri)
+        return MlflowClient(uri)
+    file = file.resolve()
+    if not has_current_schema(file):
+        file = _get_updated_copy(file, file.stat().st_mtime_ns)
+    return MlflowClient(f"sqlite+pysqlite:///{quote(file.as_uri())}?mode=ro&uri=true")
+
+
+@cache
+def _get_updated_copy(file: Path, modified_ns: int) -> Path:
+    """A copy of this version of the file, until the process ends."""
+    stack = ExitStack()
+    atexit.register(stack.close)
+    return stack.enter_context(open_updated_copy(file))

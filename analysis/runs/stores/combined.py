@@ -1,4 +1,4 @@
-"""Reads a sweep from its trial folders, and from MLflow only what they lack. Warns where the two disagree."""
+"""Reads a sweep from its trial folders, and from MLflow only what they lack."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from itertools import groupby
 from pathlib import Path
 
 from minrl.analysis.runs.stores import RunStore, StoredRun
-from minrl.analysis.runs.stores.folders import TAG_SENT_TO, FolderStore, newest_first_key, warn_once
+from minrl.analysis.runs.stores.folders import FolderStore, newest_first_key, warn_once
 from minrl.analysis.runs.stores.history import MetricHistory
 from minrl.analysis.runs.stores.one_sweep import OneSweepStore, select_sweep
 from minrl.analysis.runs.stores.open import open_store, translate_store_errors
@@ -20,6 +20,7 @@ from minrl.core.values import join_truncated, pluralize
 from minrl.trainer.records.directory import SUPERSEDED_DIR, LifecycleState
 from minrl.trainer.records.plan import get_sweep_id, read_sweep_id
 from minrl.trainer.records.tracking.contents import read_mirror_file
+from minrl.trainer.records.tracking.database import query_trial_states
 from minrl.trainer.records.tracking.sweep_choice import NO_ID, get_tagged_sweep_id
 
 MAX_NAMED_TRIALS = 3  # trials in one warning
@@ -52,7 +53,8 @@ def open_sweep_store(sweep: str, runs_dir: Path, uri: str) -> RunStore:
 
 
 class CombinedStore:
-    """One sweep of a runs folder. A planned trial comes from MLflow if its folder is missing, corrupted or outdated.
+    """One sweep of a runs folder. A planned trial comes from MLflow if its folder is missing or corrupted, or
+    if another machine has finished it.
 
     local: the folders of the runs that are read from there, by run id.
     """
@@ -61,13 +63,14 @@ class CombinedStore:
         self.identity = folders.identity
         self._folders, self._sweep, self._uri = folders, sweep, uri
         self._sweep_dir = Path(folders.identity, sweep)
+        self._plan = folders.plan(sweep)
+        self._planned = None if self._plan is None else {trial["trial_id"] for trial in self._plan["trials"]}
         local = folders.runs(sweep, "trial")  # before MLflow, so that every run id in a folder already exists there
+        self._local_states = {_get_trial_id(run): _get_state(run) for run in local}
         self._store, stored = self._read_mlflow_trials(local)
-        remote = self._select_remote_runs(local, stored)
+        remote = self._select_remote_runs(stored)
         replaced = {_get_trial_id(run) for run in remote}
         local = [run for run in local if _get_trial_id(run) not in replaced]
-        if self._store is not None:
-            self._warn_of_deleted(local, stored)
         # Others may have started a moment ago.
         ended = [run for run in remote if _get_state(run) != LifecycleState.running]
         if local and ended:
@@ -97,12 +100,11 @@ class CombinedStore:
         return self._folders if is_local or self._store is None else self._store
 
     def _read_mlflow_trials(self, local: Sequence[StoredRun]) -> tuple[RunStore | None, list[StoredRun]]:
-        """MLflow's store and all its trials of the sweep. No store if there is none, or if it cannot be read."""
-        file = parse_sqlite_path(self._uri)
-        if file is not None and not file.is_file():
-            return None, []
+        """MLflow's store and all its trials of the sweep. No store if it is not needed, or cannot be read."""
         try:
             with translate_store_errors(self._uri):
+                if not self._may_need_mlflow():
+                    return None, []
                 store = open_store(self._uri)
                 own = OneSweepStore(store, self._select_own_runs(store.runs(self._sweep, "trial"), local))
                 return own, own.runs(self._sweep, "trial")
@@ -110,73 +112,41 @@ class CombinedStore:
             warn_once(f"only the folders in {self._sweep_dir} are read, because {error}")
             return None, []
 
+    def _may_need_mlflow(self) -> bool:
+        """Decides without importing MLflow, which takes seconds."""
+        file = parse_sqlite_path(self._uri)
+        if file is None:
+            return self._planned is None or any(self._is_needed(trial, LifecycleState.done) for trial in self._planned)
+        stored = query_trial_states(file, self._sweep) if file.is_file() else []
+        return any(self._is_needed(trial, state) for trial, state in stored)
+
+    def _is_needed(self, trial: str, stored_state: str) -> bool:
+        """Whether MLflow's run of this trial has more than the folders. The plan decides which trials count."""
+        if self._planned is not None and trial not in self._planned:
+            return False
+        if trial not in self._local_states:
+            return True
+        is_unfinished = self._local_states[trial] in (LifecycleState.interrupted, LifecycleState.failed)
+        return is_unfinished and stored_state in keys.ENDED
+
     def _select_own_runs(self, named: Sequence[StoredRun], local: Sequence[StoredRun]) -> list[StoredRun]:
         """The runs with the sweep's id. Until there are any, a sweep of an earlier release has those without an id."""
-        plan = self._folders.plan(self._sweep) or {}
+        plan = self._plan or {}
         local_ids = {run.run_id for run in local}
         sweep_ids = {get_tagged_sweep_id(run.tags) for run in named if run.run_id in local_ids} | {get_sweep_id(plan)}
         own = [run for run in named if get_tagged_sweep_id(run.tags) in sweep_ids]
         return own if own or "id" in plan else [run for run in named if get_tagged_sweep_id(run.tags) == NO_ID]
 
-    def _select_remote_runs(self, local: Sequence[StoredRun], stored: Sequence[StoredRun]) -> list[StoredRun]:
-        """The runs to read from MLflow. The plan in the runs folder decides which trials belong to the sweep."""
-        by_trial = {_get_trial_id(run): run for run in local}
-        copies = {run.run_id: run for run in stored}
-        plan = self._folders.plan(self._sweep)
-        planned = None if plan is None else {trial["trial_id"] for trial in plan["trials"]}
+    def _select_remote_runs(self, stored: Sequence[StoredRun]) -> list[StoredRun]:
+        """The runs to read from MLflow."""
         # MLflow does not know which trials were trained again, or planned again, with --offline.
         replaced = {read_mirror_file(folder).get("run_id") for folder in self._sweep_dir.glob(f"{SUPERSEDED_DIR}/*/")}
         current = [run for run in stored if run.tags.get(keys.TAG_SUPERSEDED) != "true" and run.run_id not in replaced]
-        remote = []
-        unplanned = []
-        for run in current:
-            trial = _get_trial_id(run)
-            if planned is not None and trial not in planned:
-                if run.is_current:
-                    unplanned.append(run)
-            elif trial not in by_trial or _is_outdated(by_trial[trial], copies.get(by_trial[trial].run_id)):
-                remote.append(replace(run, tags={k: v for k, v in run.tags.items() if k != keys.TAG_PLANNED}))
-        # A trial whose folder is still here was removed from the sweep file.
-        started_ids = {folder.name.rpartition("-")[2] for folder in self._sweep_dir.iterdir()} if unplanned else ()
-        if unplanned := [run for run in unplanned if _get_trial_id(run)[:8] not in started_ids]:
-            warn_once(
-                f"left out: {_describe_trials(unplanned)} in {redact_credentials(self._uri)}, which the plan in "
-                f"{self._sweep_dir} does not list. To read the sweep as MLflow has it, give another --runs-dir with "
-                "this --tracking-uri"
-            )
-        return remote
-
-    def _warn_of_deleted(self, local: Sequence[StoredRun], stored: Sequence[StoredRun]) -> None:
-        stored_ids = {run.run_id for run in stored}
-        deleted = [
-            run
-            for run in local
-            if run.run_id not in stored_ids and _is_same_store(run.tags.get(TAG_SENT_TO), self._uri)
+        return [
+            replace(run, tags={key: value for key, value in run.tags.items() if key != keys.TAG_PLANNED})
+            for run in current
+            if self._is_needed(_get_trial_id(run), _get_state(run))
         ]
-        if deleted:
-            warn_once(
-                f"deleted in MLflow, but still counted: {_describe_trials(deleted)}. To leave a trial out, also move "
-                f"its folder out of {self._sweep_dir}; `minrl sync {self._sweep}` restores it in MLflow"
-            )
-
-
-def _is_outdated(local: StoredRun, copy: StoredRun | None) -> bool:
-    """Whether another machine has trained the trial again, or has finished it. copy: the folder's run in MLflow."""
-    if copy is None:
-        return False
-    has_ended = _get_state(copy) in keys.ENDED and _get_state(local) in (
-        LifecycleState.interrupted,
-        LifecycleState.failed,
-    )
-    return has_ended or copy.tags.get(keys.TAG_SUPERSEDED) == "true"
-
-
-def _is_same_store(sent_to: str | None, uri: str) -> bool:
-    """Whether a trial was sent to this store. A SQLite file may have moved with the runs folder."""
-    sent_file, current_file = parse_sqlite_path(sent_to or ""), parse_sqlite_path(uri)
-    return sent_to == redact_credentials(uri) or (
-        sent_file is not None and current_file is not None and sent_file.name == current_file.name
-    )
 
 
 def _get_state(run: StoredRun) -> str:

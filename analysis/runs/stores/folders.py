@@ -41,7 +41,6 @@ from minrl.trainer.records.tracking.contents import (
 
 log = logging.getLogger(__name__)
 
-TAG_SENT_TO = "minrl.sent_to"  # a tag that only this reader sets: the store to which the trial was copied
 _METRICS_FILE = "metrics.jsonl"
 
 
@@ -152,8 +151,6 @@ def _read_stored_run(record: TrialRecord) -> StoredRun | None:
     settings = _read_settings(record)
     tags = build_run_tags(settings, environment, identity) | read_evaluation_tags(record)
     tags |= {keys.TAG_STATE: str(LifecycleState.running)} if end is None else final_state_tags(end.state, end.reason)
-    if mark.get("run_id") and mark.get("uri"):
-        tags |= {TAG_SENT_TO: str(mark["uri"])}
     fallback_id = hashlib.sha256(f"{identity.sweep}/{identity.trial_id}".encode()).hexdigest()[:32]
     params = {name: _format_param_cached(value) for name, value in build_run_settings(settings, environment).items()}
     started_ms = int(status.started_at * 1000)

@@ -5,7 +5,7 @@ Ten million values must fit into memory, so runs and metrics are indices into tw
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from typing import Any
@@ -17,7 +17,7 @@ import pyarrow as pa
 Ints = npt.NDArray[np.int64]
 Floats = npt.NDArray[np.float64]
 Codes = npt.NDArray[np.int32]
-HistoryRow = tuple[str, str, int, float, int]  # run id, key, step, value, timestamp in ms
+HistoryRow = tuple[str, int, float, int]  # key, step, value, timestamp in ms
 
 _TIMESTAMP_TYPE = pa.timestamp("ms", tz="UTC")
 
@@ -125,22 +125,18 @@ def build_run_history(
     return MetricHistory((run_id,), keys, run, key[order], step[order], value[order], timestamp[order])
 
 
-def build_histories_by_run(run_ids: Sequence[str], rows: Iterable[HistoryRow]) -> Iterator[MetricHistory]:
-    """Builds the history of each run, in the given order, from rows in any order."""
-    rows_by_run: dict[str, list[HistoryRow]] = {run_id: [] for run_id in run_ids}
-    for row in rows:
-        rows_by_run[row[0]].append(row)
-    for run_id, run_rows in rows_by_run.items():
-        keys = tuple(sorted({row[1] for row in run_rows}))
-        index_of = {key: index for index, key in enumerate(keys)}
-        yield build_run_history(
-            run_id,
-            keys,
-            np.array([index_of[row[1]] for row in run_rows], np.int32),
-            np.array([row[2] for row in run_rows], np.int64),
-            np.array([row[3] for row in run_rows], np.float64),
-            np.array([row[4] for row in run_rows], np.int64),
-        )
+def build_history_from_rows(run_id: str, rows: Sequence[HistoryRow]) -> MetricHistory:
+    """Builds the history of one run from rows in any order."""
+    keys = tuple(sorted({row[0] for row in rows}))
+    index_of = {key: index for index, key in enumerate(keys)}
+    return build_run_history(
+        run_id,
+        keys,
+        np.array([index_of[row[0]] for row in rows], np.int32),
+        np.array([row[1] for row in rows], np.int64),
+        np.array([row[2] for row in rows], np.float64),
+        np.array([row[3] for row in rows], np.int64),
+    )
 
 
 def concat_histories(parts: Sequence[MetricHistory]) -> MetricHistory:

@@ -34,8 +34,7 @@ class OneSweepStore:
         return [run for run in self._runs if run.tags[keys.TAG_KIND] == kind]
 
     def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[MetricHistory]:
-        for history in self._store.read_histories(runs, patterns):
-            yield history.drop_metrics(keys.is_page_metric)
+        return self._store.read_histories(runs, patterns)
 
     def list_artifacts(self, run: StoredRun, folder: str) -> list[str]:
         return self._store.list_artifacts(run, folder)

@@ -13,7 +13,7 @@ from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR
 
 pytestmark = pytest.mark.long
 
-HEAVY = {"torch", "mlflow", "ray", "scipy.stats", "omegaconf", "hydra", "google.protobuf", "adbc_driver_sqlite"}
+HEAVY = {"torch", "mlflow", "ray", "scipy.stats", "omegaconf", "hydra", "google.protobuf"}
 HEAVY |= {"scipy.optimize", "scipy.interpolate"}
 FOR_DRAWING = {"plotly.basedatatypes", "kaleido", "starlette"}
 

@@ -13,7 +13,6 @@ from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.samples import SAMPLES_FOLDER, read_samples
 from minrl.analysis.runs.step_tables import list_recorded_steps
-from minrl.analysis.runs.stores import sqlite
 from minrl.core.errors import ConfigError
 from minrl.trainer.records.samples import SampleRow, write_samples
 from tests.analysis.conftest import made_up
@@ -74,14 +73,6 @@ def test_a_damaged_file_is_named_and_not_read(written: Store) -> None:
     file.write_bytes(content)
     with pytest.raises(ConfigError, match=r"/step_10.parquet of run \w+ is damaged: remove it from .*minrl sync"):
         read_samples([runs])
-
-
-def test_mlflow_client_reads_the_same_samples(written: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    runs = load_sweep_runs(written.uri, "read")
-    direct = read_samples([runs], step="all")
-    monkeypatch.setattr(sqlite, "SUPPORTED_REVISIONS", ())
-    from_client = read_samples([runs], step="all")
-    assert direct.astype(str).equals(from_client.astype(str))
 
 
 def test_an_archive_gives_back_what_was_recorded(written: Store, tmp_path: Path) -> None:

@@ -5,15 +5,15 @@ from __future__ import annotations
 import pandas as pd
 
 from minrl.analysis.runs.assembly import assemble_runs
-from minrl.analysis.runs.stores.history import build_histories_by_run
+from minrl.analysis.runs.stores.history import build_history_from_rows
 from minrl.analysis.runs.upgrade import StoredSweep, list_stored_metric_patterns
 from minrl.core.files import write_checksummed_json
 from minrl.core.keys import TRAINED_ENTROPY
 
 STARTED = pd.Timestamp(1500, unit="s", tz="UTC")
 TABLE = pd.DataFrame({"run_id": ["r"], "trial_id": "t0", "variant": "a", "point": "old", "seed": 0, "started": STARTED})
-ROWS = [("r", "actor/entropy", 1, 0.1, 0), ("r", TRAINED_ENTROPY, 3, 0.3, 2), ("r", "actor/entropy", 2, 0.2, 1)]
-[HISTORY] = build_histories_by_run(["r"], [*ROWS, ("r", "actor/lr", 1, 9.0, 0)])
+ROWS = [("actor/entropy", 1, 0.1, 0), (TRAINED_ENTROPY, 3, 0.3, 2), ("actor/entropy", 2, 0.2, 1)]
+HISTORY = build_history_from_rows("r", [*ROWS, ("actor/lr", 1, 9.0, 0)])
 
 
 def test_run_resumed_with_renamed_metrics_has_one_curve() -> None:

@@ -65,7 +65,7 @@ def has_older_schema(file: Path) -> bool:
 def reject_newer_revision(revision: str | None) -> None:
     """Raises `NewerStoreError` if the installed MLflow does not know this revision of a database's tables."""
     if revision not in (None, _find_latest_schema_revision()) and revision not in _list_schema_revisions():
-        raise NewerStoreError(f"its tables are from a newer MLflow than the installed {version('mlflow')}")
+        raise NewerStoreError(f"its tables are from a newer MLflow than the installed {version('mlflow-skinny')}")
 
 
 @contextlib.contextmanager
@@ -80,7 +80,7 @@ def open_updated_copy(file: Path) -> Iterator[Path]:
 
 @cache
 def _find_latest_schema_revision() -> str:
-    return LATEST_REVISIONS.get(version("mlflow")) or _list_schema_revisions()[0]
+    return LATEST_REVISIONS.get(version("mlflow-skinny")) or _list_schema_revisions()[0]
 
 
 @cache  # MLflow runs the file of each migration for this
@@ -96,6 +96,18 @@ def query_metric_values(database: sqlite3.Connection, run_id: str) -> dict[tuple
     """All values of a run by metric, step and timestamp. MLflow's client would need one request per metric."""
     rows = database.execute("SELECT key, step, timestamp, value, is_nan FROM metrics WHERE run_uuid = ?", (run_id,))
     return {(key, step, time): math.nan if is_nan else value for key, step, time, value, is_nan in rows}
+
+
+def query_trial_states(file: Path, sweep: str) -> list[tuple[str, str]]:
+    """The trial's id and the state of each run of a sweep with this name, also of replaced and deleted runs."""
+    query = (
+        "SELECT trial.value, coalesce(state.value, '') FROM tags AS sweep "
+        "JOIN tags AS trial ON trial.run_uuid = sweep.run_uuid AND trial.key = ? "
+        "LEFT JOIN tags AS state ON state.run_uuid = sweep.run_uuid AND state.key = ? "
+        "WHERE sweep.key = ? AND sweep.value = ?"
+    )
+    with sqlite_transaction(file) as database:
+        return database.execute(query, (keys.TAG_TRIAL_ID, keys.TAG_STATE, keys.TAG_SWEEP, sweep)).fetchall()
 
 
 def insert_metric_values(file: Path, run_id: str, values: Iterable[tuple[str, int, int, float]]) -> None:
@@ -241,18 +253,16 @@ def _update_artifact_locations(file: Path) -> None:
 
 
 def find_artifact_folder(file: Path, stored_uri: str) -> Path | None:
-    """The local folder of a run's artifacts, from the location that MLflow stored; None if there is none.
+    """The local folder of a run's artifacts, which need not exist; None for those in a bucket or on a server.
 
-    They may have moved with the database. The next command that writes to the store corrects the locations, see
-    `_update_artifact_locations`.
+    A folder next to the database comes first, because a moved or copied store still has the locations of the original.
+    The next command that writes to the store corrects them, see `_update_artifact_locations`.
     """
     old_dir = _to_local_path(stored_uri)
-    if old_dir is None or old_dir.is_dir():
+    if old_dir is None or ARTIFACTS_DIR not in old_dir.parts:
         return old_dir
-    if ARTIFACTS_DIR not in old_dir.parts:
-        return None
-    new_dir = (file.parent / ARTIFACTS_DIR).joinpath(*old_dir.parts[old_dir.parts.index(ARTIFACTS_DIR) + 1 :])
-    return new_dir if new_dir.is_dir() else None
+    new_dir = file.parent / ARTIFACTS_DIR / old_dir.as_posix().rpartition(f"/{ARTIFACTS_DIR}/")[2]
+    return new_dir if new_dir.is_dir() else old_dir
 
 
 def _has_run_artifacts(database: sqlite3.Connection, experiment: int, new_dir: Path) -> bool:

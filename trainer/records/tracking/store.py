@@ -147,10 +147,10 @@ def wrap_file_store_errors() -> Iterator[None]:
 def check_store_reachable(uri: str) -> None:
     """Raises one of `store_error_types` within seconds if nothing answers, or if a server cannot be used."""
     if uri.startswith(("http://", "https://")):
-        from minrl.trainer.records.tracking.server import connect_to_server  # `minrl status` needs no requests
+        import_mlflow(uri)
+        from minrl.trainer.records.tracking.server import check_server  # after MLflow's environment is set
 
-        _set_mlflow_environment(uri)
-        connect_to_server(uri, PROBE_TIMEOUT_S)
+        check_server(uri, PROBE_TIMEOUT_S)
         return
     with _connect_to_database(uri) as connection:  # this alone does not open a SQLite file, but reading from it does
         connection.exec_driver_sql("PRAGMA schema_version" if parse_sqlite_path(uri) else "SELECT 1")
@@ -208,7 +208,7 @@ def prepare_mlflow_store(uri: str) -> None:
     Raises a one-line `ConfigError` if the address is not supported or the store does not answer. A SQLite file is
     created together with its folder. Its artifacts go to ``mlartifacts`` next to it, also after both were moved.
     """
-    _check_tracking_uri(uri)
+    check_tracking_uri(uri)
     with explain_store_errors(uri):
         prepare_sqlite_store(uri)
         check_store_reachable(uri)
@@ -387,7 +387,8 @@ def deduplicate_runs(client: MlflowClient, runs: Sequence[Run]) -> Run | None:
     return primary
 
 
-def _check_tracking_uri(uri: str) -> None:
+def check_tracking_uri(uri: str) -> None:
+    """Raises `ConfigError` for an address that is malformed or not supported."""
     scheme, separator, _ = uri.partition("://")
     is_folder = not separator and ":" not in uri and uri not in _SERVICE_NAMES
     if scheme == "file" or is_folder:

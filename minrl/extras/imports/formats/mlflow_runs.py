@@ -1,6 +1,6 @@
 """Reads MLflow experiments of other tools from a database file, an ``mlruns`` folder or a server.
 
-Files are opened read-only, because MLflow's own client would upgrade older databases.
+Files are read directly. MLflow's client rejects folders and newer databases, and would upgrade older ones.
 """
 
 from __future__ import annotations
@@ -15,13 +15,15 @@ from typing import Any
 
 import numpy as np
 
+from minrl.analysis.runs.stores.client import to_stored_run
 from minrl.analysis.runs.stores.history import MetricHistory
-from minrl.analysis.runs.stores.open import translate_store_errors
+from minrl.analysis.runs.stores.open import open_store, translate_store_errors
 from minrl.core import keys
 from minrl.core.addresses import redact_credentials
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.values import read_yaml
 from minrl.extras.imports import LoggedRun, MetricCollector, StepSeries, sort_and_deduplicate
+from minrl.trainer.records.tracking.store import search_runs_by_tags
 
 DATABASE_SUFFIXES = (".db", ".sqlite", ".sqlite3")
 PARENT_TAG = "mlflow.parent"  # the tag that `_tag_parent_runs` adds
@@ -82,12 +84,17 @@ def read_mlruns_folder(folder: Path, experiment: str | None) -> list[LoggedRun]:
 
 def read_mlflow_server(uri: str, experiment: str | None) -> list[LoggedRun]:
     """The runs of an experiment on a tracking server."""
-    from minrl.analysis.runs.stores.server import ServerStore  # only here, because reading files needs no requests
-
     with translate_store_errors(uri):
-        store = ServerStore(uri)
-        store.experiment = _choose_experiment(store.experiments(), experiment, redact_credentials(uri))
-        stored, runs = store.all_runs(), {}
+        store = open_store(uri)
+        client = store.client
+        ids = {
+            experiment.name: experiment.experiment_id
+            for experiment in client.search_experiments()
+            if client.search_runs([experiment.experiment_id], max_results=1)
+        }
+        experiment_id = ids[_choose_experiment(ids, experiment, redact_credentials(uri))]
+        stored = [to_stored_run(run) for run in search_runs_by_tags(client, experiment_id, {})]
+        runs = {}
         for run, history in zip(stored, store.read_histories(stored, ("*",)), strict=True):
             name = run.tags.get(_RUN_NAME) or run.run_id
             started = int(run.started_ms or 0)

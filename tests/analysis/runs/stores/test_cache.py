@@ -12,7 +12,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.cache import CACHE_FOLDER
-from minrl.analysis.runs.stores.sqlite import SqliteStore
+from minrl.analysis.runs.stores.client import ClientStore
 from minrl.core import keys
 
 if TYPE_CHECKING:
@@ -23,13 +23,13 @@ if TYPE_CHECKING:
 def read(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The ids of the runs whose points were read from the store, as they are read."""
     run_ids: list[str] = []
-    history = SqliteStore._read_history
+    history = ClientStore._read_history
 
-    def noted(self: SqliteStore, run: StoredRun, cursor: object) -> object:
+    def noted(self: ClientStore, run: StoredRun, patterns: object) -> object:
         run_ids.append(run.run_id)
-        return history(self, run, cursor)
+        return history(self, run, patterns)
 
-    monkeypatch.setattr(SqliteStore, "_read_history", noted)
+    monkeypatch.setattr(ClientStore, "_read_history", noted)
     return run_ids
 
 

@@ -26,7 +26,6 @@ from minrl.analysis.runs.stores.open import open_store
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
-from minrl.core.files import write_checksummed_json
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records import reevaluation
 from minrl.trainer.records.directory import (
@@ -196,24 +195,11 @@ def test_a_folder_that_another_machine_has_finished(runs_dir: Path) -> None:
     assert (states(runs)["other"], values(runs, "other")) == ("done", [0, 0.25, 0.5])
 
 
-def test_a_folder_that_another_machine_has_evaluated_again(runs_dir: Path) -> None:
-    record, stored = (
-        TrialRecord(runs_dir / "s" / "done-done"),
-        open_store(default_tracking_uri(runs_dir)).runs("s", "trial"),
-    )
-    [replaced] = [run for run in stored if not run.is_current]
-    reevaluation.write_final_evaluation(record, MetricLine(2, 5, {FINAL: 0.1}), {"k": 8}, [])
-    write_checksummed_json(record.path / MIRROR_FILE, {"run_id": replaced.run_id})
-    assert values(read(runs_dir, "s"), "done", FINAL) == [0.7]
-
-
-def test_changes_in_mlflow_do_not_change_results(runs_dir: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_changes_in_mlflow_do_not_change_results(runs_dir: Path) -> None:
     before = read(runs_dir, "s")
     in_mlflow(runs_dir, "UPDATE tags SET value = 'edited' WHERE key = ?", keys.TAG_VARIANT)
     in_mlflow(runs_dir, "UPDATE runs SET lifecycle_stage = 'deleted' WHERE run_uuid = ?", run_id(runs_dir, "other"))
     assert_equal(read(runs_dir, "s"), before)
-    [warning] = caplog.messages
-    assert "other, lr=1e-06 seed 0" in warning
     shutil.rmtree(runs_dir / "s" / "other-other")
     assert "other" not in states(read(runs_dir, "s"))
 
@@ -225,9 +211,8 @@ def test_the_plan_here_decides_which_trials_count(runs_dir: Path, caplog: pytest
     (runs_dir / "s" / "diverged-diverged").rename(runs_dir / "s" / SUPERSEDED_DIR / "diverged")
     assert list(states(read(runs_dir, "s"))) == ["done"]
     assert not caplog.text
-    shutil.rmtree(runs_dir / "s" / "other-other")  # now it looks like a trial that another machine has added
+    shutil.rmtree(runs_dir / "s" / "other-other")
     assert list(states(read(runs_dir, "s"))) == ["done"]
-    assert "1 trial (other, lr=1e-06 seed 0)" in caplog.text
 
 
 def test_the_same_trial_under_two_names_counts_once(runs_dir: Path, caplog: pytest.LogCaptureFixture) -> None:
@@ -256,6 +241,15 @@ def test_a_store_that_cannot_be_read_does_not_hide_the_folders(
     assert set(states(open_source("s", runs_dir, uri))) == set(STATES)
     assert address in caplog.text
     assert "secret" not in caplog.text
+
+
+def test_no_server_is_asked_if_all_trials_have_their_folders(
+    runs_dir: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    plan(runs_dir / "s", "done", "diverged")
+    monkeypatch.setenv("MLFLOW_TRACKING_URI", uri := f"http://127.0.0.1:{free_port()}")
+    assert set(states(open_source("s", runs_dir, uri))) == {"done", "diverged"}
+    assert not caplog.text
 
 
 def test_reading_needs_no_training_packages_and_no_linux(runs_dir: Path, environment: dict[str, str]) -> None:

@@ -21,10 +21,7 @@ from mlflow import MlflowClient
 
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.stores import StoredRun
-from minrl.analysis.runs.stores import server as reader
 from minrl.analysis.runs.stores.client import ClientStore
-from minrl.analysis.runs.stores.server import ServerStore
-from minrl.core import keys
 from minrl.core.errors import ConfigError
 from tests.ports import free_port
 
@@ -99,60 +96,13 @@ def guarded(server: str) -> Iterator[str]:
         door.shutdown()
 
 
-@pytest.fixture
-def bulk_requests(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, int]]:
-    """Every request for many runs' points: the metric, and how many runs."""
-    requests: list[tuple[str, int]] = []
-    ask = ServerStore._request_bulk_history
-
-    def noted(self: ServerStore, key: str, run_ids: list[str]) -> object:
-        requests.append((key, len(run_ids)))
-        return ask(self, key, run_ids)
-
-    monkeypatch.setattr(ServerStore, "_request_bulk_history", noted)
-    return requests
-
-
-@pytest.mark.thorough
-def test_server_matches_its_database_with_one_request_per_metric(
-    server: str, store: Store, bulk_requests: list[tuple[str, int]]
-) -> None:
+def test_server_matches_its_database(server: str, store: Store) -> None:
     progress: list[tuple[int, int]] = []
     served = load_sweep_runs(server, "pair", progress=lambda done, total: progress.append((done, total)))
     direct = load_sweep_runs(store.uri, "pair")
     pd.testing.assert_frame_equal(served.runs, direct.runs)
     pd.testing.assert_frame_equal(served.metrics, direct.metrics)
-    assert sorted(bulk_requests)[-1][1] == 4
-    assert len(bulk_requests) == 11 + 1  # one to find out whether the server has the route
     assert progress[-1] == (4, 4)
-
-
-@pytest.mark.parametrize("limit", [1, 3, 5])
-def test_truncated_bulk_response_is_completed(
-    limit: int, server: str, store: Store, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(reader, "MAX_VALUES_PER_REQUEST", limit)  # of four points a run and metric
-    monkeypatch.setattr(reader, "RUNS_PER_PAGE", limit)  # of four runs
-    pd.testing.assert_frame_equal(load_sweep_runs(server, "pair").metrics, load_sweep_runs(store.uri, "pair").metrics)
-
-
-def test_server_without_the_bulk_route_is_read_run_by_run(
-    server: str, store: Store, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(reader, "_BULK_ROUTE", "/ajax-api/2.0/mlflow/metrics/no-such-route")
-    pd.testing.assert_frame_equal(load_sweep_runs(server, "pair").metrics, load_sweep_runs(store.uri, "pair").metrics)
-
-
-def test_only_ended_server_runs_are_cached(
-    server: str, store: Store, bulk_requests: list[tuple[str, int]], tmp_path: Path
-) -> None:
-    ended = next(run.run_id for run in ServerStore(server).runs("pair", "trial") if keys.TAG_SUPERSEDED not in run.tags)
-    store.client.set_terminated(ended)
-    load_sweep_runs(server, "pair", [keys.REWARD_ACCURACY], cache=tmp_path)
-    bulk_requests.clear()
-    again = load_sweep_runs(server, "pair", [keys.REWARD_ACCURACY], cache=tmp_path)
-    assert max(count for _, count in bulk_requests) == 3
-    pd.testing.assert_frame_equal(again.metrics, load_sweep_runs(store.uri, "pair", [keys.REWARD_ACCURACY]).metrics)
 
 
 def test_server_login_uses_mlflow_credentials(guarded: str, store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -161,12 +111,6 @@ def test_server_login_uses_mlflow_credentials(guarded: str, store: Store, monkey
     monkeypatch.setenv("MLFLOW_TRACKING_USERNAME", "ada")
     monkeypatch.setenv("MLFLOW_TRACKING_PASSWORD", "lovelace")
     pd.testing.assert_frame_equal(load_sweep_runs(guarded, "pair").metrics, load_sweep_runs(store.uri, "pair").metrics)
-
-
-def test_an_open_server_is_read_without_importing_mlflow(server: str) -> None:
-    code = f"import sys; from minrl.analysis.runs.load import load_sweep_runs; load_sweep_runs({server!r}, 'pair'); "
-    code += "assert 'mlflow' not in sys.modules"
-    subprocess.run([sys.executable, "-c", code], check=True)
 
 
 def test_the_plan_comes_with_the_runs(server: str, store: Store) -> None:
@@ -184,8 +128,8 @@ def test_artifacts_that_the_server_keeps_are_listed_and_read(server: str, tmp_pa
         client.log_artifact(run.info.run_id, str(tmp_path / name), "some/folder")
     assert run.info.artifact_uri.startswith("mlflow-artifacts:")
     stored = StoredRun(run.info.run_id, {}, {}, None, run.info.artifact_uri)
-    for store in (ServerStore(server), ClientStore(server)):
-        assert store.list_artifacts(stored, "some/folder") == ["some/folder/a.txt", "some/folder/b 1.txt"]
-        assert store.list_artifacts(stored, "some") == store.list_artifacts(stored, "nothing") == []
-        assert store.read_artifact(stored, "some/folder/b 1.txt") == b"b 1.txt"
-        assert store.read_artifact(stored, "some/none.txt") is None
+    store = ClientStore(server)
+    assert store.list_artifacts(stored, "some/folder") == ["some/folder/a.txt", "some/folder/b 1.txt"]
+    assert store.list_artifacts(stored, "some") == store.list_artifacts(stored, "nothing") == []
+    assert store.read_artifact(stored, "some/folder/b 1.txt") == b"b 1.txt"
+    assert store.read_artifact(stored, "some/none.txt") is None

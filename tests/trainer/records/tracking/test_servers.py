@@ -19,8 +19,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from minrl.analysis.runs.load import load_sweep_runs
+from minrl.analysis.runs.stores.client import ClientStore
 from minrl.analysis.runs.stores.open import translate_store_errors
-from minrl.analysis.runs.stores.server import ServerStore
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.records.tracking.store import (
@@ -35,10 +35,10 @@ Serving = Callable[..., AbstractContextManager[str]]
 
 
 @contextmanager
-def serving(status: int = 200, body: str = json.dumps(EXPERIMENT), delay_s: float = 0, tls: str = "") -> Iterator[str]:
+def serving(status: int = 200, body: str | None = None, delay_s: float = 0, tls: str = "") -> Iterator[str]:
     """The address of a server on this machine that answers every request alike; `tls` is its certificate, with key.
 
-    A request with the token `open` gets MLflow's answer.
+    Without a body, and with the token `open`, a request gets MLflow's answer.
     """
 
     class Handler(BaseHTTPRequestHandler):
@@ -50,7 +50,8 @@ def serving(status: int = 200, body: str = json.dumps(EXPERIMENT), delay_s: floa
             self.send_header("Location", "/sso")
             self.send_header("Content-Type", "application/json")
             self.end_headers()
-            self.wfile.write((json.dumps(EXPERIMENT) if has_token else body).encode())
+            answer = {"experiments": []} if "/search" in self.path else EXPERIMENT
+            self.wfile.write((json.dumps(answer) if has_token or body is None else body).encode())
 
         def log_message(self, *_: object) -> None: ...
 
@@ -95,19 +96,19 @@ def test_private_certificate_follows_mlflow_settings(
     variable: str, certificate: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with serving(tls=certificate) as uri:
-        for read in (lambda: check_store_reachable(uri), lambda: ServerStore(uri)):
+        for read in (lambda: check_store_reachable(uri), lambda: ClientStore(uri)):
             with pytest.raises(ConfigError, match="set MLFLOW_TRACKING_SERVER_CERT_PATH"), explain_store_errors(uri):
                 read()
         monkeypatch.setenv(variable, certificate if variable.endswith("PATH") else "true")
         check_store_reachable(uri)
-        assert ServerStore(uri).identity == uri
+        assert ClientStore(uri).identity == uri
 
 
 def test_a_server_that_rejects_its_host_name_is_reported_with_what_to_do() -> None:
     """MLflow 3 answers so unless it was started for the name."""
     with serving(403, "Invalid Host header - possible DNS rebinding attack detected") as uri:
         with pytest.raises(ConfigError, match="mlflow server --allowed-hosts"), translate_store_errors(uri):
-            ServerStore(uri)
+            ClientStore(uri)
         with pytest.raises(ConfigError, match="mlflow server --allowed-hosts"), explain_store_errors(uri):
             connect_to_mlflow(uri).get_experiment_by_name(keys.EXPERIMENT)
 
