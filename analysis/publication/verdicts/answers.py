@@ -10,7 +10,6 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
-from html import escape
 
 from minrl.analysis.claims import brief
 from minrl.analysis.claims.decision import ClaimStatus
@@ -29,15 +28,15 @@ from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference
 from minrl.analysis.compare.request import Direction, HypothesisKind
 from minrl.analysis.compare.run_usage import merge_endpoint_notes, summarize_issues_by_variant
 from minrl.analysis.compare.selection import describe_absent_variants
+from minrl.analysis.figures.html_templates import render_template
 from minrl.analysis.measures.end_scores import FINAL_EVAL_ENDPOINTS
 from minrl.analysis.measures.endpoints import SHARE
 from minrl.analysis.measures.headlines import choose_headline_endpoints
-from minrl.analysis.publication.verdicts.page import render_badge, render_notebook_fragment, sentence_to_html
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.method_settings import format_variant_line
 from minrl.analysis.runs.methods import MethodMatches, find_methods
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
-from minrl.core.errors import ConfigError
+from minrl.core.errors import ConfigError, reword_for_python
 
 ACCURACY_ENDPOINTS = (*FINAL_EVAL_ENDPOINTS, "score", "accuracy_late")  # at the end of training; held-out comes first
 
@@ -150,21 +149,25 @@ def render_answer_html(
                 texts = [f"not tested ({describe_absent_variants(list(map(matches.get_label, lacking)), '')})"]
         else:
             texts += _describe_headline_difference(tests, comparisons, roles)
-        evidence += [f"<li>{ablation.change.capitalize()}: {sentence_to_html(text)}.</li>" for text in texts]
+        evidence += [f"{ablation.change.capitalize()}: {text}" for text in texts]
     claims = [verdict for verdict in verdicts if verdict.claim.id in claim_ids]
     has_intervals = any(difference.is_tested for difference in differences)
-    headline = _format_headline(clauses, claims, has_intervals)
-    missing_methods = _render_missing_methods(matches, methods, comparisons.runs)
-    caveats = _list_caveats(claims, differences, has_listed_methods=bool(missing_methods))
-    parts = [
-        f"<p>{escape(gain)}</p>" if (gain := describe_gain(verdicts)) else "",
-        f"<p style='font-size: 1.2em'><b>{escape(headline)}</b></p>",
-        f"<ul>{''.join(evidence)}</ul>",
-        missing_methods,
-        _render_table(claims),
-        f"<p class=faint>{'<br>'.join(map(sentence_to_html, caveats))}</p>",
-    ]
-    return render_notebook_fragment("".join(parts))
+    notes = [text for method, text in {**matches.questions, **matches.caveats}.items() if method in methods]
+    variant_lines = _list_missing_variant_lines(matches, methods, comparisons.runs)
+    html = render_template(
+        "answer.html",
+        gain=describe_gain(verdicts),
+        headline=_format_headline(clauses, claims, has_intervals),
+        evidence=evidence,
+        notes=[note[0].upper() + note[1:] for note in notes],
+        variant_lines=variant_lines,
+        claims=claims,
+        tested=brief.select_tested_verdicts(claims),
+        setup=describe_tested_runs(claims),
+        caveats=_list_caveats(claims, differences, has_listed_methods=bool(notes or variant_lines)),
+        brief=brief,
+    )
+    return reword_for_python(html)
 
 
 def _list_caveats(
@@ -234,16 +237,11 @@ def _describe_difference(difference: PairedDifference) -> str:
     return f"{of} \N{MINUS SIGN} {against} is {size} {unit} {difference.endpoint} ({limit})"
 
 
-def _render_missing_methods(matches: MethodMatches, methods: Sequence[str], runs: Runs) -> str:
-    """What the user must decide or add, so that the runs have all of these methods."""
-    notes = [text for method, text in {**matches.questions, **matches.caveats}.items() if method in methods]
-    html = "".join(f"<p>{sentence_to_html(f'{note[0].upper()}{note[1:]}')}.</p>" for note in notes)
-    lines = [f"  {format_variant_line(method)}" for method in matches.absent if method in methods]
-    if not lines or not runs.use_minrl_trainer:
-        return html
-    block = escape("\n".join(lines))
-    advice = "For the other comparisons, add these lines to the <code>variants</code> of the sweep file:"
-    return f"{html}<p>{advice}</p><pre>{block}</pre>"
+def _list_missing_variant_lines(matches: MethodMatches, methods: Sequence[str], runs: Runs) -> list[str]:
+    """What the user must add to the sweep file, so that the runs have all of these methods."""
+    if not runs.use_minrl_trainer:
+        return []
+    return [f"  {format_variant_line(method)}" for method in matches.absent if method in methods]
 
 
 def _format_headline(clauses: Sequence[str], claims: Sequence[ClaimVerdict], has_intervals: bool) -> str:
@@ -384,20 +382,3 @@ def _describe_evidence(test: AblationTest) -> str:
     if test.verdict.status is ClaimStatus.not_tested and marks:  # the caveats cover only tested claims
         text += f" ({'; '.join(marks)})"
     return text
-
-
-def _render_table(claims: Sequence[ClaimVerdict]) -> str:
-    """The rows of `minrl claims`; "" if no claim is tested."""
-    rows = [
-        f"<tr><td>{render_badge(verdict.status, brief.format_yes_no_unclear(verdict))}</td><td "
-        f"class=n>{verdict.claim.id}</td><td style='text-align: "
-        f"left'>{escape(brief.format_claim_statement(verdict))}</td><td "
-        f"class=n>{escape(brief.format_finding_effect(verdict.deciding))}</td></tr>"
-        for verdict in brief.select_tested_verdicts(claims)
-    ]
-    if not rows:
-        return ""
-    caption = brief.summarize_verdicts(claims)
-    if description := describe_tested_runs(claims):
-        caption += f" Runs of {description}."
-    return f"<p>{escape(caption)}</p><table style='table-layout: auto'>{''.join(rows)}</table>"

@@ -10,7 +10,7 @@ from functools import cache
 import numpy as np
 import pytest
 
-from minrl.analysis.figures.page import STYLE
+from minrl.analysis.figures.html_templates import render_template
 from minrl.analysis.figures.style import assign_series_styles
 from minrl.trainer.config.preset_files import list_presets
 
@@ -33,7 +33,7 @@ def seen(colour: str, cones: str, dark: bool) -> np.ndarray:
     """CIELAB, in which 2 is a difference that can just be seen. dark: after the filter of a figure's page."""
     srgb = np.array([int(colour[at : at + 2], 16) for at in (1, 3, 5)]) / 255
     if dark:
-        assert "invert(.93) hue-rotate(180deg)" in STYLE
+        assert "invert(.93) hue-rotate(180deg)" in render_template("figure.css")
         srgb = np.clip(np.array(HALF_TURN) @ (0.93 - 0.86 * srgb), 0, 1)
     linear = np.where(srgb <= 0.04045, srgb / 12.92, ((srgb + 0.055) / 1.055) ** 2.4)
     x, y, z = np.cbrt(np.maximum(np.array(TO_XYZ) @ np.clip(np.array(CONES[cones]) @ linear, 0, 1), 0.008856))
