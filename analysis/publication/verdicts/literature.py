@@ -3,24 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from html import escape
 from typing import NamedTuple
 
 from minrl.analysis.claims.claims_file import format_claims_option
 from minrl.analysis.claims.literature import PaperStatement, PaperVerdicts, load_disagreements
 from minrl.analysis.claims.verdicts import describe_tested_runs, verdict_column_heading
+from minrl.analysis.figures.html_templates import render_template
 from minrl.analysis.publication.verdicts.files import style_commands_as_code
 from minrl.analysis.publication.verdicts.page import (
     describe_verdict_counts,
-    render_badge,
-    render_html_document,
-    sentence_to_html,
 )
 from minrl.analysis.runs.tuning import TUNED_SUFFIX
 from minrl.core.text_table import Cell, StyledText, TextTable
 
 TITLE = "Papers' claims, and these runs"
-_STYLE = "table { table-layout: fixed; } th.v { width: 19em; } code { font-size: 12px; }"
 
 
 class _Section(NamedTuple):
@@ -32,19 +28,13 @@ class _Section(NamedTuple):
 
 
 def render_literature_html(papers: Mapping[str, PaperVerdicts]) -> str:
-    head = f"<thead><tr><th>claim<th class=v>{_choose_verdict_heading(papers)}<th>difference</tr></thead>"
-    body = [f"<h1>{TITLE}</h1>", f"<p>{escape(_format_introduction(papers))}</p>"]
-    for section in _list_sections(papers):
-        rows = "".join(
-            f"<tr><td>{escape(statement.claim.statement)}<br><span class=faint>{escape(statement.source)}</span>"
-            f"<td>{render_badge(statement.status, statement.label, statement.progress)}"
-            f"{_format_tuned_suffix(statement)}"
-            f"<td>{sentence_to_html(statement.explanation_text)}</tr>"
-            for statement in section.statements
-        )
-        commands = "".join(f"<p><code>{escape(line)}</code></p>" for line in section.commands)
-        body.append(f"<section><h2>{escape(section.heading)}</h2><table>{head}{rows}</table>{commands}</section>")
-    return render_html_document(TITLE, body, _STYLE)
+    return render_template(
+        "literature.html",
+        title=TITLE,
+        introduction=_format_introduction(papers),
+        verdict_heading=_choose_verdict_heading(papers),
+        sections=_list_sections(papers),
+    )
 
 
 def render_literature_markdown(papers: Mapping[str, PaperVerdicts]) -> str:
