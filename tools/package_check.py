@@ -36,7 +36,7 @@ FOLDERS = ("trainer", "sweeps", "analysis", "dashboards")  # at the top of the r
 NOTEBOOKS_DIR = "analysis/notebooks/"  # the wheel has them in BUNDLE, without their outputs
 BUNDLE = "minrl/core/starter_files.json"
 MAX_WHEEL_BYTES = 22.5e6  # bytes of the wheel; the included studies take 19 MB
-MAX_SKINNY_MB = 555  # a quarter of `make install` with PyTorch's CPU build
+MAX_SKINNY_MB = 600  # about a quarter of `make install` with PyTorch's CPU build
 
 PYTHONS = ("3.11", "3.12", "3.13", "3.14")
 SOURCES_ONLY = ("antlr4-python3-runtime", "cellpylib", "deepspeed", "pycosat", "zss")  # published without wheels

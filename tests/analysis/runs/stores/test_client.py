@@ -115,11 +115,12 @@ def test_corrupted_metrics_table_gives_a_one_line_error(empty_store: Store) -> N
     file = parse_sqlite_path(empty_store.uri)
     assert file is not None
     with closing(sqlite3.connect(file)) as database:
-        [(page,)] = database.execute("SELECT rootpage FROM sqlite_master WHERE name = 'metrics'")
+        pages = database.execute("SELECT rootpage FROM sqlite_master WHERE tbl_name = 'metrics'").fetchall()
         [(size,)] = database.execute("PRAGMA page_size")
     with file.open("r+b") as content:
-        content.seek((page - 1) * size)
-        content.write(b"\xff" * size)
+        for (page,) in pages:  # of the table, and of its indices
+            content.seek((page - 1) * size)
+            content.write(b"\xff" * size)
     with pytest.raises(ConfigError, match=r"cannot be read: .*malformed") as caught:
         load_sweep_runs(empty_store.uri, "s")
     assert "\n" not in str(caught.value)
