@@ -5,10 +5,12 @@ from __future__ import annotations
 import re
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup, escape
+
+if TYPE_CHECKING:
+    from jinja2 import Environment
 
 TEMPLATES_DIR = Path(__file__).parents[1] / "templates"
 
@@ -19,6 +21,8 @@ def render_template(name: str, **values: Any) -> str:
 
 @cache
 def _build_environment() -> Environment:
+    from jinja2 import Environment, FileSystemLoader, StrictUndefined  # here, because most commands write no page
+
     environment = Environment(
         loader=FileSystemLoader(TEMPLATES_DIR),
         autoescape=True,

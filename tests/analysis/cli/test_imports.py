@@ -22,7 +22,7 @@ FOR_DRAWING = {"plotly.basedatatypes", "kaleido", "starlette"}
 @pytest.mark.parametrize(
     ("arguments", "unused"),
     [
-        (["compare", "scores.csv", "--against", "grpo"], FOR_DRAWING),
+        (["compare", "scores.csv", "--against", "grpo"], FOR_DRAWING | {"jinja2"}),
         (["figures", "scores.csv", "--no-png"], {"kaleido", "starlette"}),
         (["claims", str(BUILT_IN_ARCHIVES_DIR / "real_model.zip")], FOR_DRAWING),
     ],
