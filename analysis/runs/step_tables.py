@@ -159,7 +159,7 @@ def _iter_store_readers(
     rows = [row for row in rows if not row["run_id"].endswith(UNTRAINED_SUFFIX)]
     remote_runs: dict[str, tuple[RunStore, StoredRun]] = {}
     if remote := [row["run_id"] for row in rows if row["run_id"] not in runs.folders]:
-        store = open_store(runs.source)
+        store: RunStore = open_store(runs.source)
         remote_runs = {run_id: (store, run) for run_id, run in _get_stored_runs(store, runs.sweep, remote).items()}
     for row in rows:
         run_id = row["run_id"]

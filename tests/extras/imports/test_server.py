@@ -7,7 +7,7 @@ import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
-from urllib.parse import parse_qs, urlparse
+from urllib.parse import urlparse
 
 import pytest
 
@@ -28,15 +28,12 @@ RUNS = [
 
 
 class Tracking(BaseHTTPRequestHandler):
-    """Two experiments, one of them empty; no route for the metrics of many runs at once."""
+    """Two experiments, one of them empty."""
 
     def do_GET(self) -> None:
         url = urlparse(self.path)
-        asked = parse_qs(url.query)
-        if url.path.endswith("experiments/get-by-name") and asked.get("experiment_name") == ["gsm8k"]:
-            self.answer({"experiment": {"experiment_id": "1"}})
-        elif url.path.endswith("experiments/get-by-name"):
-            self.answer({"error_code": "RESOURCE_DOES_NOT_EXIST"}, 404)
+        if url.path.endswith("experiments/search"):
+            self.answer({"experiments": [{"experiment_id": "0", "name": "Default"}]})
         elif url.path.endswith("metrics/get-history"):
             self.answer({"metrics": [{"step": step, "value": step / 4, "timestamp": step} for step in (1, 2)]})
         else:
