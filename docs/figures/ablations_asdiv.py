@@ -26,7 +26,7 @@ COLOURS = {"grpo": VERMILLION, "raftpp": GREEN, "reinforce": BLUE}  # also of th
 LONG_RUNS = {"grpo_long": "grpo", "raftpp_long": "raftpp"}
 MEAN_BAR = {"symbol": "line-ns", "size": 17, "line": {"color": "#222222", "width": 2.5}}
 BASE_LINE = {"color": "#555555", "width": 1.5, "dash": "dot"}
-TITLE = "<b>SmolLM2-135M on ASDiv, 24 steps.</b> Accuracies are of averaged weights. Dots are seeds, and bars means."
+TITLE = "<b>SmolLM2-135M on ASDiv, 24 steps.</b> Accuracy of averaged weights. Dots are seeds, bars are means."
 LABELS = VARIANTS | {  # the paper's labels for these need its text
     "reinforce_remove_all_wrong": "Reinforce without all-wrong problems",
     "reinforce_remove_all_correct": "Reinforce without all-correct problems",
