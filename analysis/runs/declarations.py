@@ -38,7 +38,7 @@ class Declarations:
         problem_ids: the hashed ids in each of these sets.
         had_training_logs: the original logs of a baseline file had more than the results of finished models.
     About the reading:
-        study_files: those that describe it. warnings: those that apply to every result.
+        study_files: the contents of those that describe it. warnings: those that apply to every result.
     """
 
     names: Mapping[str, str] = field(default_factory=dict)
@@ -60,7 +60,7 @@ class Declarations:
     problem_sets: Mapping[str, Mapping[str, Mapping[str, Sequence[int]]]] = field(default_factory=dict)
     problem_ids: Mapping[str, Sequence[str]] = field(default_factory=dict)
     had_training_logs: bool = False
-    study_files: Sequence[str] = ()
+    study_files: Sequence[Mapping[str, Any]] = ()
     warnings: Sequence[str] = ()
 
     @property
@@ -85,7 +85,8 @@ def merge_declarations(parts: Sequence[Declarations]) -> dict[str, Any]:
         if isinstance(values[0], Mapping):
             merged[name] = {key: entry for value in values for key, entry in value.items()}
         elif isinstance(values[0], list | tuple):
-            merged[name] = list(dict.fromkeys(entry for value in values for entry in value))
+            entries = [entry for value in values for entry in value]
+            merged[name] = entries if name == "study_files" else list(dict.fromkeys(entries))
         else:
             merged[name] = values[0]
     return merged
