@@ -58,7 +58,7 @@ class KVCache:
         sums = embedding_bag(
             indices.expand_as(weights).flatten(0, -2), vectors, mode="sum", per_sample_weights=weights.flatten(0, -2)
         )
-        return sums.unflatten(0, weights.shape[:-1])
+        return sums.view(*weights.shape[:-1], -1)
 
     def move(self, sources: Tensor, targets: Tensor, reach: int) -> None:
         """Copies the first `reach` positions of rows `sources` to rows `targets`, in all layers."""
