@@ -68,6 +68,9 @@ def _console_class() -> type[Console]:
 
         def print(self, *objects: Any, **options: Any) -> None:
             with warn_on_error("a part of the output") if is_output_protected() else nullcontext():
+                if not self.is_terminal:  # a file has no right edge
+                    objects = tuple(_keep_words_whole(self, item) for item in objects)
+                    options.setdefault("crop", False)
                 super().print(*objects, **options)
 
         def render_str(self, text: str, **options: Any) -> Text:
@@ -87,6 +90,21 @@ def _console_class() -> type[Console]:
                 sys.stderr = _EscapingStream(sys.stderr, _TQDM)
 
     return EscapingConsole
+
+
+def _keep_words_whole(console: Console, item: object) -> object:
+    """Makes each column of a table at least as wide as its longest word, even if the table then does not fit."""
+    from rich.protocol import rich_cast  # here, for the same reason
+    from rich.table import Table
+
+    table = rich_cast(item)
+    if not isinstance(table, Table):
+        return item
+    _escape_renderable(table)
+    for column in table.columns:
+        word_widths = (console.measure(cell).minimum for cell in (column.header, *column.cells))
+        column.min_width = max(column.min_width or 0, *word_widths)
+    return table
 
 
 def _escape_renderable(renderable: object) -> None:

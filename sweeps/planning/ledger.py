@@ -62,6 +62,7 @@ class TrialState(StrEnum):
     failed = "failed"
 
 
+TO_EVALUATE = "to evaluate"
 FINISHED_STATES = tuple(map(TrialState, keys.ENDED))
 FINISHED_OR_FAILED = (*FINISHED_STATES, TrialState.failed)
 _WITH_PLACE = (TrialState.running, TrialState.failed)
@@ -113,6 +114,11 @@ class TrialRow:
     def label(self) -> str:
         """The variant with the values of the sweep's axes, as in figures and tables."""
         return ", ".join([self.variant, *format_axis_values(self.axes)])
+
+    @property
+    def state_name(self) -> str:
+        """The state as users read it. A trial that only waits for a named evaluation is not called interrupted."""
+        return TO_EVALUATE if self.pending_evaluations and self.state is TrialState.interrupted else str(self.state)
 
     @property
     def is_trained(self) -> bool:

@@ -274,7 +274,7 @@ def _get_state_colour(row: TrialRow) -> str:
 def _format_state(row: TrialRow) -> str:
     if row.state is TrialState.running and row.steps:
         return f"running {_compute_percent_done(row)}%"
-    return str(row.state)
+    return row.state_name
 
 
 def _format_result(rows: Sequence[TrialRow], score: VariantScore | None, measure: Measure) -> str:

@@ -12,7 +12,7 @@ from rich.text import Text
 from minrl.core.durations import format_duration
 from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.core.values import join_truncated
-from minrl.sweeps.planning.ledger import TrialRow, TrialState
+from minrl.sweeps.planning.ledger import TO_EVALUATE, TrialRow, TrialState
 from minrl.sweeps.planning.plan_changes import format_trial_names
 from minrl.sweeps.progress.matrix import (
     STATE_COLOURS,
@@ -60,7 +60,7 @@ def build_trial_table(rows: Sequence[TrialRow]) -> TextTable:
 def _describe_state(row: TrialRow) -> str:
     """The current activity if a step takes long. Otherwise nothing in the table would change for minutes."""
     silent_s = time.time() - (row.updated_at or 0.0)
-    return row.phase if row.phase and silent_s > LONG_STEP_S else str(row.state)
+    return row.phase if row.phase and silent_s > LONG_STEP_S else row.state_name
 
 
 def describe_trials_not_done(rows: Sequence[TrialRow]) -> dict[str, str]:
@@ -111,7 +111,7 @@ def format_settings_by_variant(by_variant: Mapping[str, Mapping[str, str]]) -> d
 
 def format_state_counts(rows: Sequence[TrialRow]) -> str:
     """``3 done, 2 running, 7 planned``, in the order of `TrialState`."""
-    counts = {state: sum(row.state is state for row in rows) for state in TrialState}
+    counts = {state: sum(row.state_name == state for row in rows) for state in (*TrialState, TO_EVALUATE)}
     return ", ".join(f"{count} {state}" for state, count in counts.items() if count) or "no trials"
 
 
@@ -162,7 +162,7 @@ def _describe_trials_in_state(
     rows: Sequence[TrialRow], state: TrialState, describe_row: Callable[[TrialRow], str]
 ) -> list[Text]:
     """Lines for the first trials with this state, and the number of the others."""
-    matching = [row for row in rows if row.state is state]
+    matching = [row for row in rows if row.state_name == state]
     lines = [Text(f"{state}: {row.name}: {describe_row(row)}") for row in matching[:MAX_LISTED_TRIALS]]
     return lines + (
         [Text(f"{state}: {len(matching) - MAX_LISTED_TRIALS} more")] if len(matching) > MAX_LISTED_TRIALS else []

@@ -102,7 +102,10 @@ def open_sweep_folder(
 
 def print_plan(sweep: PlannedSweep, options: RunOptions, console: Console) -> PlanSummary:
     num_done = sum(row.state in FINISHED_STATES for row in sweep.rows)
-    counts = f"{pluralize(len(sweep.trials), 'trial')}, {num_done} done before, {len(sweep.to_run)} to run"
+    num_evaluated = sum(row.is_trained and sweep.has_to_run(row) for row in sweep.rows)
+    evaluated = f", {num_evaluated} to evaluate" if num_evaluated else ""
+    to_run = f"{len(sweep.to_run) - num_evaluated} to run{evaluated}"
+    counts = f"{pluralize(len(sweep.trials), 'trial')}, {num_done} done before, {to_run}"
     console.print(f"{sweep.spec.name}: {counts}")
     changes = print_plan_changes(sweep, options, console)
     description = ""

@@ -11,6 +11,7 @@ import pytest
 from markdown_it import MarkdownIt
 from rich.console import Console
 
+from minrl.core.terminal import open_console
 from minrl.core.text_table import LINE_BREAK, StyledText, TextTable, frame_to_csv
 
 ODD = [
@@ -86,3 +87,12 @@ def test_a_frame_has_the_values_that_pandas_writes() -> None:
     for part in (frame, frame[:0]):
         assert frame_to_csv(part) == part.to_csv(index=False, lineterminator="\n")
     assert frame_to_csv(pd.DataFrame({"=x": [-1.5], "variant": ["+3-1"]})) == "'=x,variant\n-1.5,'+3-1\n"
+
+
+@pytest.mark.parametrize(("is_terminal", "num_lines"), [(False, 2), (True, 3)])
+def test_only_a_terminal_splits_words_to_fit(is_terminal: bool, num_lines: int) -> None:
+    file = io.StringIO()
+    console = open_console(file=file, width=20, force_terminal=is_terminal, color_system=None)
+    console.print(TextTable(["variant", "state"], [["top20_entropy", "interrupted"]]))
+    assert len(file.getvalue().splitlines()) == num_lines
+    assert ("top20_entropy  interrupted" in file.getvalue()) != is_terminal

@@ -46,7 +46,9 @@ def test_an_edit_trains_nothing_and_gives_the_scores_of_a_sweep_that_began_with_
     edited = [*planned, "evaluation.temperature=0.6"]
     run("sweep", write_spec(overrides=planned, variants=GRPO))
     trained = read_trained_files(trained_here)
-    assert "evaluate: 1 trial" in run("sweep", write_spec(overrides=edited, variants=GRPO))
+    printed = run("sweep", write_spec(overrides=edited, variants=GRPO))
+    assert "evaluate: 1 trial" in printed
+    assert "0 to run, 1 to evaluate" in printed
     assert read_trained_files(trained_here) == trained
     assert "1 done before, 0 to run" in run("sweep", write_spec(overrides=edited, variants=GRPO), "--offline")
 

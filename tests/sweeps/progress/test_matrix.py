@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from io import StringIO
 from itertools import product
 from pathlib import Path
@@ -13,6 +14,7 @@ from minrl.core import keys
 from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps, load_spec
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.matrix import render_status_matrix, shorten_names_uniquely
+from minrl.sweeps.progress.table import format_state_counts
 
 HELD_OUT = keys.val_key(keys.VAL_ALL, keys.average_at(4))
 
@@ -132,3 +134,10 @@ def test_a_trial_with_an_unknown_number_of_steps_shows_no_percentage() -> None:
     *_, marks, legend = _shown(rows, 80)
     assert marks.split() == ["mine", *">" * 12]
     assert legend.split() == [">", "running"]
+
+
+def test_a_trial_that_waits_for_an_evaluation_is_not_called_interrupted() -> None:
+    interrupted = _row("grpo", 0, TrialState.interrupted, step=20)
+    waiting = replace(_row("grpo", 1, TrialState.interrupted, step=50), pending_evaluations=("svamp",))
+    assert format_state_counts([interrupted, waiting]) == "1 interrupted, 1 to evaluate"
+    assert any("interrupted  to evaluate" in line for line in _shown([interrupted, waiting], 80))
