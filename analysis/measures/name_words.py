@@ -9,14 +9,11 @@ from functools import lru_cache
 from minrl.analysis.measures.headlines import MetricCategory, classify_metric
 
 WORD_START, WORD_END = r"(?<![^\W_])", r"(?![^\W_])"  # of a word in a name, in which _ is a separator
-SEED_PREFIX = r"(?:seed|s)[-_=]?\d"  # how ``seed_1`` and ``s1`` begin
-REPEAT_PREFIX = r"(?:run|rep|repeat|trial)[-_ ]?"  # what ``run_2`` has before its number
 VARIANT_COLUMNS = ("variant", "algorithm", "algo", "method", "loss_type", "adv_estimator", "advantage_estimator")
 SEED_COLUMNS = ("seed", "random_seed", "train_seed", "training_seed")
 # In order of preference. W&B's own `_step` counts calls of `log`, and a training step may have several.
 STEP_COLUMNS = ("step", "global_step", "train/global_step", "training/global_step", "_step", "steps", "iteration")
 
-COMMON_SEEDS = frozenset((42, 123, 456, 789, 1234, 1337, 2023, 2024, 2025, 2026, 3407, 12345))
 TRAINING_WORDS = frozenset(("train", "training"))
 HELD_OUT_WORDS = frozenset(("eval", "evals", "evaluation", "val", "valid", "validation", "test", "dev", "heldout"))
 SPLIT_WORDS = TRAINING_WORDS | HELD_OUT_WORDS
@@ -124,10 +121,3 @@ def are_split_names(values: Iterable[str]) -> bool:
     return any(words & HELD_OUT_WORDS for words in word_sets) and any(
         not words & HELD_OUT_WORDS or len(words) == 1 for words in word_sets
     )
-
-
-def are_benchmark_names(values: Iterable[str]) -> bool:
-    """Whether at least half of these names are known benchmarks, and none is a method."""
-    names = list(values)
-    benchmarks = sum(BENCHMARK_NAME.search(name) is not None for name in names)
-    return bool(names) and 2 * benchmarks >= len(names) and not any(map(is_method_name, names))

@@ -79,7 +79,7 @@ def test_invalid_sources_are_rejected(scores: pd.DataFrame, wrong, cause: str) -
 def test_no_line_names_the_temporary_file(scores: pd.DataFrame, caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level(logging.WARNING):
         open_study(pd.concat([scores.assign(step=step) for step in (0, 1, 2, 0, 1, 2)]))
-    assert "`--seed attempt`" in caplog.text
+    assert "--seed attempt" in caplog.text
     assert "minrl-" not in caplog.text
 
 

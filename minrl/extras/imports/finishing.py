@@ -25,7 +25,6 @@ from minrl.extras.imports.pieces import PLACEHOLDER_STEP, ImportNote
 from minrl.extras.imports.scores import (
     LoggedProblemScores,
     ScoresByStep,
-    align_problem_ids,
     equal_up_to_rounding,
     select_scores_matching_means,
     values_by_step,
@@ -183,7 +182,7 @@ def _assign_seeds(
     cells: list[StudyCell] = []
     metrics = [entry.run.metrics for entry in runs]
     matching = [select_scores_matching_means(entry.run.metrics, entry.scores) for entry in runs]
-    scores = align_problem_ids(_add_summary_metric_scores(metrics, matching))
+    scores = _add_summary_metric_scores(metrics, matching)
     for entry, by_problem in zip(runs, scores, strict=True):
         run = replace(entry.run, settings={key: value for key, value in entry.run.settings.items() if value})
         is_reference = entry.variant == reference

@@ -1,4 +1,4 @@
-"""Reads numbers as people write them in tables: with a decimal comma, in percent, or as a word for missing values."""
+"""Reads numbers as people write them in tables: with a decimal comma, in percent, with a spread, or as missing."""
 
 from __future__ import annotations
 
@@ -17,14 +17,17 @@ _MISSING_WORDS = frozenset(
 )
 _DECIMAL_COMMA = re.compile(r"[-+]?\d*,\d+(?:[eE][-+]?\d+)?")
 _THOUSANDS = re.compile(r"[-+]?[1-9]\d{0,2}(?:,\d{3})+(?:\.\d+)?")
+_SPREAD = re.compile(
+    r"(?<=[\d%])\s*(\(\s*)?(±|\+\s*/?\s*-|\$?\\pm\$?)\s*[\d.,]+(e[-+]?\d+)?\s*(?P<percent>%)?\s*\)?\s*$", re.I
+)
 _GROUPED = re.compile(r"[-+]?[1-9]\d{0,2}(?:[.,\s'\u2019]\d{3})+")
 
 
 def parse_numeric_column(column: pd.Series[Any]) -> Floats | None:
     """The column as numbers, with NaN for missing cells; None if a cell is not a number.
 
-    ``0,675`` and ``67.5%`` become 0.675, and true becomes 1. ``1,234`` without other such numbers is ambiguous and
-    not accepted.
+    ``0,675`` and ``67.5%`` become 0.675, as does ``0.675 ± 0.01``. True becomes 1. ``1,234`` without other such
+    numbers is ambiguous and not accepted.
     """
     if pd.api.types.is_numeric_dtype(column):
         return column.to_numpy(np.float64, na_value=np.nan)
@@ -36,7 +39,7 @@ def parse_numeric_column(column: pd.Series[Any]) -> Floats | None:
             return np.asarray(pa.array(column, pa.string()).cast(pa.float64()).to_numpy(zero_copy_only=False))
         except pa.ArrowException:
             pass
-    cells = [None if is_missing(value) else value for value in column]
+    cells = [None if is_missing(value) else strip_spread(value) for value in column]
     texts = [value.strip() for value in cells if isinstance(value, str)]
     commas = [text for text in texts if "," in text]
     has_decimal_comma = (
@@ -53,11 +56,20 @@ def parse_numeric_column(column: pd.Series[Any]) -> Floats | None:
 
 def is_number(text: str) -> bool:
     """Whether a single cell is a number, with a decimal point or comma."""
+    text = strip_spread(text)
     try:
         _parse_number(text, _DECIMAL_COMMA.fullmatch(text.strip()) is not None)
     except ValueError:
         return False
     return True
+
+
+def strip_spread(cell: Any) -> Any:
+    """``0.52`` for ``0.52 ± 0.01``, and ``52%`` for ``52 ± 1%``. Other cells stay as they are."""
+    if not isinstance(cell, str) or (spread := _SPREAD.search(cell)) is None:
+        return cell
+    mean = cell[: spread.start()]
+    return f"{mean}%" if spread["percent"] and not mean.endswith("%") else mean
 
 
 def may_have_thousands_separator(cell: object) -> bool:

@@ -6,7 +6,6 @@ import os
 import shlex
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import asdict, replace
 from pathlib import Path
 
@@ -25,7 +24,6 @@ from minrl.extras.imports.detection.proposal import (
     StudyFileDict,
     format_draft_yaml,
     format_study_yaml,
-    list_fallback_proposals,
     list_proposed_metrics,
     propose_study_file,
 )
@@ -37,6 +35,7 @@ from minrl.extras.imports.study_file.description import (
     find_study_file,
     list_nested_study_files,
     load_study_files,
+    parse_study_file,
 )
 from minrl.extras.imports.study_file.study import read_described_study
 
@@ -65,7 +64,7 @@ def read_or_detect_study(
     doubts = [asdict(doubt) | {"question": escape_unprintable(doubt.question)} for doubt in detected.doubts]
     draft = {
         "doubts": doubts,
-        "description": format_draft_yaml(content, detected),
+        "description": format_draft_yaml(content),
         "command": f"minrl describe {arguments}" if content else "",
     }
     plan = {IMPORTED: {**detected.study.plan[IMPORTED], "draft": draft}}
@@ -91,7 +90,7 @@ def write_detected_study_file(
 ) -> tuple[Path, list[str]]:
     """Saves how minrl reads these files as a study file, by default in their folder. Returns it, and lines to show.
 
-    Raises `ConfigError` if the files form no study, if no study file for them loads, and if the study file exists and
+    Raises `ConfigError` if the files form no study, if the study file would not load, and if the study file exists and
     `force` is not set.
     """
     detected = detect_study(sources, options, "study", "describe")
@@ -106,7 +105,7 @@ def write_detected_study_file(
         raise ConfigError(f"{target} {cause}")
     if not (content := propose_study_file(detected, Path(os.path.abspath(target.parent)))):
         raise ConfigError("a study file names only files: use `minrl import` for a server")
-    content, described = _choose_loadable_proposal(content, detected, target)
+    described = _read_proposal(content, target)
     comments = [escape_unprintable(doubt.question) for doubt in detected.doubts]
     command = f"`minrl compare {shlex.quote(str(target))}`"
     if _has_same_results(detected, described):
@@ -122,36 +121,15 @@ def write_detected_study_file(
     return target, [*text.splitlines(), "", f"Saved as {target}. {message}"]
 
 
-def _choose_loadable_proposal(
-    content: StudyFileDict, detected: ImportResult, target: Path
-) -> tuple[StudyFileDict, ImportResult]:
-    """The proposal, or else an alternative that loads, with its reading. Raises `ConfigError` if none loads."""
-    try:
-        return content, _read_proposal(content, target)
-    except ConfigError as error:
-        cause = error
-    loadable = None
-    for alternative in list_fallback_proposals(content, detected, Path(os.path.abspath(target.parent))):
-        with suppress(ConfigError):
-            described = _read_proposal(alternative, target)
-            if _has_same_results(detected, described):
-                return alternative, described
-            loadable = loadable or (alternative, described)
-    if loadable is None:
-        raise ConfigError(f"{target} was not saved, because it would not load: {cause}. Write this study file yourself")
-    return loadable
-
-
 def _read_proposal(content: StudyFileDict, target: Path) -> ImportResult:
-    """Reads it from a hidden file next to `target`, so that a failure replaces no study file."""
-    hidden = target.with_name(f".{os.getpid()}.{target.name}")
-    write_atomically(hidden, format_study_yaml(content))
+    """Raises `ConfigError` if this content of `target` would not load."""
     try:
-        return read_described_study(load_study_files([hidden], ReadOptions()), "study")
+        return read_described_study(parse_study_file(content, target), "study")
     except ConfigError as error:
-        raise ConfigError(str(error).removeprefix(f"{hidden}: ")) from error
-    finally:
-        hidden.unlink()
+        cause = str(error).removeprefix(f"{target}: ")
+        raise ConfigError(
+            f"{target} was not saved, because it would not load: {cause}. Write this study file yourself"
+        ) from error
 
 
 def _has_same_results(detected: ImportResult, described: ImportResult) -> bool:

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 
 import numpy as np
 import numpy.typing as npt
-import pandas as pd
 import pyarrow as pa
 
 from minrl.analysis.runs.problems import (
     PROBLEMS_SCHEMA,
-    classify_problem_ids,
-    make_positional_ids,
     matches_logged_value,
 )
 from minrl.analysis.runs.stores.history import Floats, Ints
@@ -29,17 +26,12 @@ _MAX_ID_CHARS = 100  # characters
 class LoggedProblemScores:
     """The result on each problem, for one run, metric and step. All arrays have the shape [num_problems].
 
-    responses: their number for each problem. other_ids: from a column such as ``idx``, if `ids` are from texts.
+    responses: their number for each problem.
     """
 
     ids: ProblemIds
     values: Floats
     responses: Ints | None = None
-    other_ids: ProblemIds | None = None
-
-    @property
-    def fallback_ids(self) -> ProblemIds:
-        return self.ids if self.other_ids is None else self.other_ids
 
     @cached_property
     def mean(self) -> float:
@@ -68,16 +60,6 @@ def is_problem_text(name: str) -> bool:
     return " " in name or len(name) > _MAX_ID_CHARS
 
 
-def merge_shard_scores(shards: Sequence[LoggedProblemScores]) -> LoggedProblemScores:
-    """The scores of all shards. If each shard numbers its problems from the start, only their positions are left."""
-    ids = np.concatenate([shard.ids for shard in shards])
-    values = np.concatenate([shard.values for shard in shards])
-    if classify_problem_ids(ids) == "position" or (len(set(ids)) < len(ids) and all(map(str.isdigit, ids))):
-        return LoggedProblemScores(np.array(make_positional_ids(len(ids)), object), values)
-    indices, problems = pd.factorize(ids)
-    return LoggedProblemScores(problems, np.bincount(indices, values) / np.bincount(indices))
-
-
 def select_scores_matching_means(
     metrics: Mapping[str, StepSeries], scores: Mapping[str, ScoresByStep]
 ) -> dict[str, dict[int, LoggedProblemScores]]:
@@ -94,37 +76,6 @@ def select_scores_matching_means(
                 if target_step in logged and (matched := result.match_logged_mean(logged[target_step])):
                     matching[key][target_step] = matched
     return dict(matching)
-
-
-def align_problem_ids(
-    scores: Sequence[Mapping[str, Mapping[int, LoggedProblemScores]]],
-) -> list[dict[str, Mapping[int, LoggedProblemScores]]]:
-    """Names the problems of a metric by their `other_ids` if some runs have no texts, or if their prompts differ."""
-    runs = [dict(run) for run in scores]
-    for key in {key for run in runs for key in run}:
-        with_key = [run for run in runs if key in run]
-        if _needs_fallback_ids([run[key][max(run[key])] for run in with_key]):
-            for run in with_key:
-                run[key] = {step: replace(old, ids=old.fallback_ids) for step, old in run[key].items()}
-    return runs
-
-
-def _needs_fallback_ids(last_scores: Sequence[LoggedProblemScores]) -> bool:
-    """Whether the runs share no problem by `ids`, but do by `other_ids`.
-
-    Row numbers are no evidence that two different prompts are the same problem, so they count only if a run has no
-    texts.
-    """
-    lacking = [last.other_ids is None for last in last_scores]
-    others = [last.fallback_ids for last in last_scores]
-    if all(lacking) or _have_common_id([last.ids for last in last_scores]) or not _have_common_id(others):
-        return False
-    are_row_numbers = all(map(str.isdigit, others[0])) and max(map(int, others[0])) <= len(others[0])
-    return not are_row_numbers or any(lacking)
-
-
-def _have_common_id(ids: Sequence[ProblemIds]) -> bool:
-    return bool(set(ids[0]).intersection(*ids[1:]))
 
 
 def values_by_step(series: StepSeries) -> dict[int, float]:
@@ -151,3 +102,14 @@ def build_problems_table(scores: Iterable[tuple[str, str, int, LoggedProblemScor
 def equal_up_to_rounding(first: npt.ArrayLike, second: npt.ArrayLike) -> bool:
     """Whether the values are equal, apart from rounding."""
     return bool(np.allclose(first, second, rtol=1e-3, atol=5e-5, equal_nan=True))
+
+
+def metrics_conflict(first: Mapping[str, StepSeries], second: Mapping[str, StepSeries]) -> bool:
+    """Whether two runs have different values for the same metric and step, beyond rounding."""
+    for key in first.keys() & second.keys():
+        _, first_indices, second_indices = np.intersect1d(
+            first[key][0], second[key][0], assume_unique=True, return_indices=True
+        )
+        if not equal_up_to_rounding(first[key][1][first_indices], second[key][1][second_indices]):
+            return True
+    return False

@@ -74,17 +74,13 @@ def test_positions_match_only_between_files_of_one_length(tmp_path: Path):
     assert ProblemResults([runs]).matched_by(GRPO, HELD_OUT_PREFIX) == "position"
 
 
-@pytest.mark.parametrize(("form", "shared"), [("test/{}.json", 24), ("{}", 0)])
-def test_different_prompts_match_by_real_ids_and_not_by_row_numbers(tmp_path: Path, form: str, shared: int):
-    files = {f"{v}.jsonl": lines(it | {"prompt": f"{v}: {it['id']}?"} for it in rows(v, "id", form)) for v in SOLVED}
+def test_different_prompts_do_not_match_by_their_row_numbers(tmp_path: Path):
+    files = {
+        f"{v}.jsonl": lines(it | {"question": f"{v}: {it['index']} + 1?"} for it in rows(v, "index", "{}"))
+        for v in SOLVED
+    }
     runs = runs_of(tmp_path, files)
-    assert len(last(runs, GRPO).index.intersection(last(runs, DAPO).index)) == shared
-
-
-def test_a_run_without_texts_matches_by_the_index_of_the_others(tmp_path: Path):
-    with_texts = [it | {"question": f"{it['index']} + 1?"} for it in rows("grpo", "index", "{}")]
-    runs = runs_of(tmp_path, {"grpo.jsonl": lines(with_texts), "dapo.jsonl": lines(rows("dapo", "index", "{}"))})
-    assert last(runs, DAPO)[last(runs, GRPO).index].tolist() == SOLVED["dapo"]
+    assert last(runs, DAPO).index.intersection(last(runs, GRPO).index).empty
 
 
 def test_checkpoints_and_the_untrained_model_keep_their_problems_wherever_they_are_stored(tmp_path: Path):
@@ -139,20 +135,6 @@ def test_the_mean_over_benchmarks_gives_each_the_same_weight(tmp_path: Path):
     runs = runs_of(tmp_path, files)
     assert last(runs, GRPO, BENCHMARK_MEAN)[["gsm8k/p1", "aime24/p1"]].tolist() == pytest.approx([16 / 24, 16 / 8])
     assert_means(with_benchmark_mean(runs), BENCHMARK_MEAN, [runs])
-
-
-@pytest.mark.parametrize("restarts", [False, True])
-def test_shards_give_all_problems(tmp_path: Path, restarts: bool):
-    files = {
-        f"{v}/shard_{shard}.jsonl": lines(
-            it | {"idx": n % 12 if restarts else n} for n, it in enumerate(rows(v, None)) if n // 12 == shard
-        )
-        for v in SOLVED
-        for shard in (0, 1)
-    }
-    runs = runs_of(tmp_path, files)
-    assert last(runs, DAPO).tolist() == SOLVED["dapo"]
-    assert ProblemResults([runs]).matched_by(DAPO, HELD_OUT_PREFIX) == ("position" if restarts else "id")
 
 
 def test_the_samples_of_lm_eval_are_the_problems_of_its_results(tmp_path: Path):

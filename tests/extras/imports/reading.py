@@ -24,8 +24,8 @@ def read(*sources: Path | str, **options) -> tuple[ImportedStudy, list[str]]:
 def of_runs(runs: list[LoggedRun], **options) -> tuple[ImportedStudy, list[str]]:
     """Like `read`, for the runs of a tracker."""
     read_options = ReadOptions(**options)
-    families = select_file_families(SourceContents(parts=[build_tracker_part("wandb", runs)]), read_options).used
-    study, warnings, _ = assemble_study("study", join_run_pieces(families, read_options.newest), read_options.until)
+    selection = select_file_families(SourceContents(parts=[build_tracker_part("wandb", runs)]), read_options)
+    study, warnings, _ = assemble_study("study", join_run_pieces(selection, read_options.newest), read_options.until)
     return study, [*warnings, *study.plan["imported"]["warnings"]]
 
 

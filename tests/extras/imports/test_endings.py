@@ -48,7 +48,8 @@ def test_the_score_of_a_run_that_did_not_finish_fails_the_gate(minrl: Minrl, tmp
 
 
 def test_nan_in_a_table_with_a_column_for_each_seed_is_a_failed_run(minrl: Minrl, tmp_path: Path) -> None:
-    (tmp_path / "s.csv").write_text("variant,0,1,2,3,4\nold,.6,.61,.62,.6,.6\nnew,.7,.72,.72,nan,\n")
+    header = ",".join(["variant", *(f"seed {seed}" for seed in range(5))])
+    (tmp_path / "s.csv").write_text(header + "\nold,.6,.61,.62,.6,.6\nnew,.7,.72,.72,nan,\n")
     table = minrl("compare", str(tmp_path / "s.csv"), "--against", "old", "--details").stdout
     [row] = [line for line in table.splitlines() if line.startswith("new")]
     assert ("1 without a value, 1 not run" in row, "*" in row) == (True, False)

@@ -97,11 +97,6 @@ FAULTS: dict[str, tuple[Callable[[Path], None], tuple[str, ...], str]] = {
         ("--axis", "lr"),
         "--axis lr: no such column or parameter",
     ),
-    "a corrupted log among others": (
-        files(**{"grpo-s0": '{"step": 1, "reward": 1}\n{"ste\n{"step": 3, "reward": 1}', "grpo-s1": steps()}),
-        (),
-        "grpo-s0.jsonl: line 2 is not JSON",
-    ),
     "a counter that no line has": (files(grpo=steps()), ("--step", "update"), "--step update: no such column"),
     "a line that is nested too deeply": (files(grpo='{"x": ' + "[" * 200 + "]" * 200 + "}"), (), "100 levels"),
     "another program's database": (database, (), "other.db cannot be read as a database of MLflow"),
@@ -131,6 +126,15 @@ def test_a_fault_is_reported_in_one_line(minrl: Minrl, tmp_path: Path, fault: st
     assert done.stderr.startswith("error: ")
     assert len(done.stderr.splitlines()) == 1
     assert not (tmp_path / "runs").exists()
+
+
+def test_a_corrupted_log_among_others_gives_a_draft(minrl: Minrl, tmp_path: Path) -> None:
+    files(**{"grpo-s0": '{"step": 1, "reward": 1}\n{"ste\n{"step": 3}', "grpo-s1": steps(), "raft-s1": steps()})(
+        tmp_path
+    )
+    printed = minrl("compare", ".").stdout
+    assert printed.startswith("Draft: grpo-s0.jsonl cannot be read")
+    assert "line 2 is not JSON" in printed
 
 
 def test_a_source_that_is_not_there_is_named(minrl: Minrl) -> None:

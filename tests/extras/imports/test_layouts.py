@@ -1,4 +1,7 @@
-"""Every layout in which people keep a study gives the same numbers. The layouts follow public repositories."""
+"""An ordinary layout gives the right numbers without an option, and an unclear one gives no verdict.
+
+The layouts follow public repositories.
+"""
 
 from __future__ import annotations
 
@@ -8,8 +11,9 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from minrl import open_study
+from minrl import ConfigError, open_study
 from minrl.analysis.runs.read_options import ReadOptions
+from minrl.extras.imports.detection.detect import detect_study
 from minrl.extras.imports.read_files import write_detected_study_file
 
 # Accuracies on 20 problems. Curves rise to them at step 40, and stay there.
@@ -119,6 +123,10 @@ WITH_SEEDS = {
         "results.json": {v: {"seeds": [0, 1, 2], "accuracy": [n / 20 for n in each]} for v, each in RIGHT.items()}
     },
     "runs with their histories": {"all.json": [{"method": v, "seed": s, "history": curve(x)} for v, s, x in RUNS]},
+    "one seed for all evaluations": {f"{v}_seed{s}.json": {"seed": 42, "accuracy": x} for v, s, x in RUNS},
+    "a total without a seed": {
+        "t.csv": csv([*({"variant": v, "seed": s, "acc": x} for v, s, x in RUNS), {"variant": "Total", "acc": 3.45}])
+    },
     "repeats in a column": {"t.csv": csv({"method": v, "trial": s, "accuracy": x} for v, s, x in RUNS)},
     "names in a column": {"t.csv": csv({"model": f"{v}_seed{s}", "accuracy": x} for v, s, x in RUNS)},
     "a row of means": {
@@ -204,7 +212,6 @@ ONE_RUN_EACH = {
         f"{v}.log": "loading: 3\n" + "".join(f"step {at}/40 | loss=0.1 | acc={100 * x * at / 40}%\n" for at in STEPS)
         for v, x in FIRST
     },
-    "folders as lm-evaluation-harness names them": {f"{v}/.__ck__{v}/r.json": {"acc": x} for v, x in FIRST},
     "scores for each id": {
         f"{v}.csv": csv({"id": n, "acc": x + (0.1 if n < 10 else -0.1)} for n in range(20)) for v, x in FIRST
     },
@@ -232,9 +239,6 @@ ONE_RUN_EACH = {
     "a row for all benchmarks": {
         "t.csv": "method,task,acc\ngrpo,a,.4\ngrpo,b,.6\ngrpo,Overall,.1\ndapo,a,.6\ndapo,b,.8\ndapo,Overall,.9"
     },
-    "a table of experiments with their settings": {
-        "t.csv": "experiment,variant,prompt,val_acc\ngrpo,clipped,short,0.5\ndapo,clipped,long,0.7\n"
-    },
     "settings above the results": {
         "r.md": "|Parameter|Value|\n|-|-|\n|lr|1|\n|group_size|8|\n|steps|9|\n\n"
         "|Step|grpo|dapo|\n|-|-|-|\n|1|0|0|\n|2|0|0|\n|Final|50%|70%|"
@@ -248,11 +252,6 @@ ONE_RUN_EACH = {
     "an object with one step": {f"{v}.json": {"40": {"em": x}} for v, x in FIRST},
     "counts below the number of responses": {
         f"{v}.json": {"k": 10, "results": [{"i": n, "n_correct": round(10 * x)} for n in range(20)]} for v, x in FIRST
-    },
-    "benchmarks that only their problems show": {
-        f"{name}_{v}.json": [{"prompt": f"{name} {n}", "matched": n < 20 * x} for n in range(20)]
-        for v, x in FIRST
-        for name in ("easy", "very_hard")
     },
     "settings with the names of methods": {
         f"{v}/log.jsonl": lines(curve(x, "pass_at_1", "iteration", baseline=0.3, sft_steps=5, grpo_steps=9))
@@ -328,11 +327,6 @@ ONE_RUN_EACH = {
         for v, x in FIRST
         for name, d in (("gsm8k", 0.05), ("aime24", -0.05))
     },
-    "benchmarks that the files name": {
-        f"{v}-{name}.json": {"eval": {"dataset": name}, "metrics": {"overall": x}}
-        for v, x in FIRST
-        for name in ("maps", "cats")
-    },
     "objects by benchmark": {f"{v}.json": {"gsm8k": {"acc": x + 0.1}, "math500": {"acc": x - 0.1}} for v, x in FIRST},
     "a row for each benchmark": {"t.csv": "Benchmark,GRPO,DAPO\nGSM8K,0.6,0.7\nAIME24,0.4,0.7\n"},
 }
@@ -340,20 +334,89 @@ LAYOUTS = {name: (files, PAIRED) for name, files in WITH_SEEDS.items()}
 LAYOUTS |= {name: (files, SINGLE) for name, files in ONE_RUN_EACH.items()}
 
 
-@pytest.mark.parametrize("name", LAYOUTS)
-def test_a_layout_gives_the_difference_without_any_option(tmp_path: Path, name: str) -> None:
-    files, (effect, pairs) = LAYOUTS[name]
-    study = open_study(write(tmp_path / "results", files), tmp_path / "runs")
-    assert sorted(study.runs["variant"].str.lower().unique()) == ["dapo", "grpo"]
-    headline = study.table("grpo").frame.iloc[0]
-    assert (headline["effect"], headline["n"]) == (pytest.approx(effect), pairs)
+UNCLEAR = [
+    "the same small numbers",
+    "counts for each problem",
+    "logs here, evaluations there",
+    "lists with their seeds",
+    "a counter that starts again in each epoch",
+    "ids after the seed",
+    "usual seeds as keys",
+    "a flag for evaluation rows",
+    "a list without steps",
+    "keys with the variant",
+    "a column for each variant",
+    "a row for each metric",
+    "checkpoints in names",
+    "numbered checkpoints",
+    "scores for each id",
+    "verdicts in words",
+    "a summary line below the problems",
+    "shards",
+    "steps as keys",
+    "a table for each benchmark",
+    "settings above the results",
+    "counts below the number of responses",
+    "a ledger with the paths of outputs",
+    "comments in cells",
+    "a folder in each run",
+    "a list of datasets",
+    "the same names in each file",
+    "keys with variant and benchmark",
+    "tests between the runs",
+    "samples next to a trainer's state",
+    "a printed result",
+    "other files next to the logs",
+    "a row for each benchmark",
+]
+REJECTED = {
+    "usual seeds as keys": "numbers as keys",
+    "steps as keys": "numbers as keys",
+    "verdicts in words": "no logged runs",
+    "a printed result": "no logged runs",
+    "a table for each benchmark": "no column of numbers",
+    "comments in cells": "no column of numbers",
+}
+ORDINARY = [name for name in LAYOUTS if name not in UNCLEAR]
 
 
-@pytest.mark.parametrize("name", LAYOUTS)
-def test_the_study_file_that_detection_proposes_gives_the_same_difference(tmp_path: Path, name: str) -> None:
+@pytest.mark.parametrize("name", ORDINARY)
+def test_a_layout_and_its_study_file_give_the_difference(tmp_path: Path, name: str) -> None:
     files, (effect, pairs) = LAYOUTS[name]
-    file, printed = write_detected_study_file([str(write(tmp_path / "results", files))], ReadOptions())
+    folder = write(tmp_path / "results", files)
+    detected = open_study(folder, tmp_path / "runs")
+    file, printed = write_detected_study_file([str(folder)], ReadOptions())
     assert "the same results" in printed[-1]
-    assert len(file.read_text().splitlines()) <= 12
-    headline = open_study(file, tmp_path / "runs").table("grpo").frame.iloc[0]
-    assert (headline["effect"], headline["n"]) == (pytest.approx(effect), pairs)
+    for study in (detected, open_study(file, tmp_path / "runs")):
+        assert sorted(study.runs["variant"].str.lower().unique()) == ["dapo", "grpo"]
+        table = study.table("grpo")
+        assert (table.frame["effect"][0], table.frame["n"][0]) == (pytest.approx(effect), pairs)
+        assert "Draft" not in str(table.brief)
+
+
+@pytest.mark.parametrize(
+    ("name", "options"),
+    [
+        ("the same small numbers", {"pattern": "{variant}_{seed}"}),
+        ("ids after the seed", {"pattern": "{variant}-seed{seed}-{id}"}),
+        ("numbered checkpoints", {"pattern": "{variant}_{step}"}),
+        ("a list without steps", {"step": "row"}),
+        ("a row for each benchmark", {"variant": "columns"}),
+    ],
+)
+def test_an_option_answers_the_question(tmp_path: Path, name: str, options) -> None:
+    files, (effect, pairs) = LAYOUTS[name]
+    study = open_study(write(tmp_path / "results", files), tmp_path / "runs", **options)
+    table = study.table("GRPO" if "variant" in options else "grpo")
+    assert (table.frame["effect"][0], table.frame["n"][0]) == (pytest.approx(effect), pairs)
+    assert "Draft" not in str(table.brief)
+
+
+@pytest.mark.parametrize("name", UNCLEAR)
+def test_an_unclear_layout_is_a_draft_or_an_error(tmp_path: Path, name: str) -> None:
+    folder = write(tmp_path / "results", LAYOUTS[name][0])
+    if name in REJECTED:
+        with pytest.raises(ConfigError, match=REJECTED[name]):
+            open_study(folder, tmp_path / "runs")
+    else:
+        assert detect_study([str(folder)], ReadOptions(), "study").doubts

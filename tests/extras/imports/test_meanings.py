@@ -13,7 +13,6 @@ from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core.errors import ConfigError
-from minrl.extras.imports.detection import sources
 from minrl.extras.imports.detection.detect import detect_study
 
 HELD_OUT = "val/all/average_at_1"
@@ -115,13 +114,6 @@ def test_mlflow_keeps_nan_and_leaves_out_parent_runs(tmp_path) -> None:
     reading = read(tmp_path, {})
     assert {cell.variant: cell.state for cell in reading.study.cells} == {"grpo": "done", "dapo": "diverged"}
     assert any("only group other runs (sweep)" in line for line in reading.lines)
-
-
-def test_files_with_only_text_are_listed_without_being_parsed(tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(sources, "READERS", {"table": sources.READERS["table"]})
-    files = {"a.txt": "note 1\n", "b.md": "note 2\n", "c.json": {"title": "note 3"}}
-    reading = read(tmp_path, files | {"scores.csv": "variant,acc\ngrpo,0.1\ndapo,0.2\n"})
-    assert all(any("skipped" in line and name in line for line in reading.lines) for name in files)
 
 
 def test_too_many_variants_can_be_compared_in_pairs(tmp_path, monkeypatch) -> None:

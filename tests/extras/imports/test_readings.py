@@ -10,7 +10,7 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from minrl import open_study
+from minrl import ConfigError, open_study
 from minrl.core.limits import LimitError
 from minrl.extras.imports.detection import sources
 from tests.conftest import Minrl
@@ -82,11 +82,6 @@ def test_a_column_that_tells_rows_apart_is_kept(tmp_path: Path, column: str, end
     assert effects == pytest.approx([0.15, -0.15])
 
 
-def test_dates_that_tell_variants_apart_stay(tmp_path: Path) -> None:
-    study, _ = read(write(tmp_path, logs(*(f"run_2025{date}-s{seed}" for date in ("0101", "0301") for seed in (0, 1)))))
-    assert {cell.variant for cell in study.cells} == {"run_20250101", "run_20250301"}
-
-
 @pytest.mark.parametrize("by", ["method", "dataset"])
 def test_every_sheet_of_a_workbook_is_read(tmp_path: Path, by: str) -> None:
     rows = [
@@ -99,6 +94,27 @@ def test_every_sheet_of_a_workbook_is_read(tmp_path: Path, by: str) -> None:
     assert open_study(tmp_path / "r.xlsx").table("grpo").frame["effect"].tolist() == pytest.approx([0.2, 0.24, 0.16])
 
 
+def test_dates_that_tell_variants_apart_need_a_pattern(tmp_path: Path) -> None:
+    write(tmp_path, logs(*(f"run_2025{date}-s{seed}" for date in ("0101", "0301") for seed in (0, 1))))
+    with pytest.raises(ConfigError, match="2 runs are run, seed 0"):
+        read(tmp_path)
+    study, _ = read(tmp_path, pattern="{variant}-s{seed}")
+    assert {cell.variant for cell in study.cells} == {"run_20250101", "run_20250301"}
+
+
+@pytest.mark.parametrize("change", [0, 0.1])
+def test_a_summary_that_contradicts_the_curves_gives_a_draft(tmp_path: Path, change: float) -> None:
+    files = {f"{v}/summary.json": {"accuracy": x + change} for v, x in FIRST}
+    study = open_study(write(tmp_path, files | {f"{v}/log.csv": csv(curve(x)) for v, x in FIRST}))
+    assert str(study.table("grpo").brief).startswith("Draft") == bool(change)
+    assert study.metrics["value"].max() == pytest.approx(0.7)
+
+
+def test_a_count_next_to_the_problems_keeps_their_results(tmp_path: Path) -> None:
+    files = {f"{v}.json": {"accuracy": x, "correct": round(20 * x), "items": problems(x)} for v, x in FIRST}
+    assert open_study(write(tmp_path, files)).compare("dapo", "grpo").over_problems.problems == 20
+
+
 def test_an_empty_cell_in_markdown_repeats_the_one_above(tmp_path: Path) -> None:
     text = "|Size|Method|Acc|\n|-|-|-|\n|small|grpo|0.1|\n||dapo|0.2|\n|large|grpo|0.5|\n||dapo|0.8|\n"
     study = open_study(write(tmp_path, {"r.md": text}))
@@ -106,15 +122,8 @@ def test_an_empty_cell_in_markdown_repeats_the_one_above(tmp_path: Path) -> None
 
 
 def test_a_part_of_a_file_can_be_named_without_a_folder(minrl: Minrl, tmp_path: Path) -> None:
-    write(tmp_path, ADVISED["a second table"][0])
+    write(tmp_path, {"r.md": "|run|acc|\n|-|-|\n|a|0.1|\n|b|0.2|\n\n|run|reward|\n|-|-|\n|x|1|\n|y|2|\n|z|3|\n"})
     assert "3 variants" in minrl("compare", "r.md#2").stdout
-
-
-def test_a_column_that_names_runs_makes_no_variants_of_seeds(tmp_path: Path) -> None:
-    rows = [{"arm": v, "cell": f"{v}_{s}", "seed": s, "acc": x} for v, s, x in RUNS]
-    rows += [{"arm": "ppo", "cell": cell, "seed": 0, "acc": len(cell)} for cell in ("new", "older")]
-    study, _ = read(write(tmp_path, {"t.csv": csv(rows)}))
-    assert {cell.variant for cell in study.cells} == {"grpo", "dapo", "ppo new", "ppo older"}
 
 
 def test_a_rare_second_row_of_a_run_is_kept(tmp_path: Path) -> None:
@@ -130,34 +139,25 @@ def test_compressed_console_output_is_read(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("content", "names"),
+    ("content", "variant", "names"),
     [
-        (csv({"step": at, "e1": 0.5, "e2": 0.7} for at in STEPS), ("e2", "e1")),
-        (csv(curve(0.5) + curve(0.7)), ("run2", "run1")),
+        (csv({"step": at, "e1": 0.5, "e2": 0.7} for at in STEPS), "columns", ("e2", "e1")),
+        (csv(curve(0.5) + curve(0.7)), "attempt", ("run2", "run1")),
     ],
 )
-def test_a_single_file_may_have_several_runs(tmp_path: Path, content: str, names: tuple[str, str]) -> None:
-    table = open_study(write(tmp_path, {"t.csv": content})).table(names[1]).frame
+def test_a_single_file_may_have_several_runs(
+    tmp_path: Path, content: str, variant: str, names: tuple[str, str]
+) -> None:
+    table = open_study(write(tmp_path, {"t.csv": content}), variant=variant).table(names[1]).frame
     assert (table["of"][0], table["effect"][0]) == (names[0], pytest.approx(0.2))
 
 
 def test_a_setting_that_only_some_variants_vary_makes_more_variants(tmp_path: Path) -> None:
     study, _ = read(write(tmp_path, {"t.csv": "method,beta,acc\ngrpo,0,0.5\ngrpo,0.1,0.6\ndapo,0,0.7\n"}))
-    assert {cell.variant for cell in study.cells} == {"grpo beta=0", "grpo beta=0.1", "dapo beta=0"}
+    assert {cell.variant for cell in study.cells} == {"grpo beta=0", "grpo beta=0.1", "dapo"}
 
 
-def test_two_files_with_other_values_of_one_metric_keep_both(tmp_path: Path) -> None:
-    files = {f"{v}/{name}.json": {"acc": x + d} for v, x in FIRST for name, d in (("results", 0), ("summary", 0.1))}
-    study, warnings = read(write(tmp_path, files))
-    assert [
-        sorted(values[-1] for _, values in cell.run.metrics.values()) for cell in study.cells if cell.variant == "grpo"
-    ] == [[0.5, 0.6]]
-    assert any("different values of acc" in line for line in warnings)
-
-
-@pytest.mark.parametrize(
-    "name", ["base", "Base_Model", "untrained", "zero-shot", "Qwen2.5-1.5B-Instruct", "small (no RL)"]
-)
+@pytest.mark.parametrize("name", ["base", "Base_Model", "untrained", "zero-shot"])
 def test_the_untrained_model_is_a_reference_for_every_seed_and_step(tmp_path: Path, name: str) -> None:
     files = {f"{v}-s{s}/step_{row['step']}.json": {"acc": row["accuracy"]} for v, s, x in RUNS for row in curve(x)}
     study = open_study(write(tmp_path, files | {f"{name}.json": {"acc": 0.3}}))
@@ -259,51 +259,18 @@ def test_a_study_with_too_many_values_is_rejected(tmp_path: Path, monkeypatch: p
         read(write(tmp_path, logs("a", "b")))
 
 
-REPEATED = {"t.csv": csv({"variant": v, "acc": x} for v, _, x in RUNS)}
 # For each situation, the files, and what the first line says after each advice is followed.
 ADVISED = {
-    "numbers that may be seeds": (logs(*both("_4", "_8", "_16")), ["2 variants, seeds 4, 8, 16"]),
-    "folders that may be seeds": (
-        {f"{name}/log.csv": csv(curve(len(name) / 9)) for name in both("/4", "/8")},
-        ["2 variants, seeds 4, 8"],
-    ),
-    "numbers that may be variants": (logs(*both("_1", "_2")), ["4 variants"]),
-    "stages that look like seeds": (logs("model_s1", "model_s2"), ["2 variants"]),
-    "steps that may be variants": (LAYOUTS["numbered checkpoints"][0], ["8 variants"]),
-    "steps that may be seeds": (
-        {f"{v}_s{at}/eval.json": {"acc": x} for v, x in FIRST for at in STEPS},
-        ["2 variants, seeds 10, 20, 30, 40"],
-    ),
     "variants from settings": (LAYOUTS["invented names, with settings"][0], ["6 variants"]),
-    "rows that nothing tells apart": (REPEATED, ["last step 3"]),
-    "rows with a loss": (
-        {"t.csv": csv({"variant": v, "acc": x, "loss": 1 - x} for v, _, x in RUNS)},
-        ["6 runs: 2 variants, no seeds", "last step 3"],
-    ),
     "rows of one seed": (
         {"t.csv": "variant,seed,acc\na,0,0.1\na,0,0.2\nb,0,0.3\nb,0,0.4"},
         ["final results", "last step 2"],
     ),
-    "keys that may be seeds": ({"r.json": {v: {n: {"acc": x} for n in "012"} for v, x in FIRST}}, ["seeds 0-2"]),
-    "runs appended to one log": (
-        {f"{v}.csv": csv(curve(x) + curve(x / 2)) for v, x in FIRST},
-        ["4 runs: 2 variants, no seeds"],
-    ),
-    "ids": (LAYOUTS["ids after the seed"][0], ["6 variants"]),
     "two attempts with a seed": (logs("a-s0", "a_seed0", "b-s0"), ["2 runs"]),
-    "two attempts without a seed": (logs("a_20260101", "a_20260102", "b_20260101"), ["2 runs"]),
     "a short run": (logs("a-s0", "a-s1", "b-s0") | {"b-s1.jsonl": lines(curve(0.5)[:2])}, ["last step 20"]),
     "steps in other units": (
         {f"{v}.csv": csv({"step": n * unit, "acc": n / 9} for n in range(1, 7)) for v, unit in (("a", 1), ("b", 64))},
         ["last step 6"],
-    ),
-    "a second table": (
-        {"r.md": "|run|acc|\n|-|-|\n|a|0.1|\n|b|0.2|\n\n|run|reward|\n|-|-|\n|x|1|\n|y|2|\n|z|3|\n"},
-        ["3 variants"],
-    ),
-    "a second study": (
-        logs("a", "b", "c", "d", "e", "f") | {f"other dir/{n}/x.json": {"loss": len(n)} for n in ("p", "qq", "r", "s")},
-        ["4 variants"],
     ),
     "a second tool": (
         {f"{v}/trainer_state.json": state(x) for v, x in FIRST}

@@ -89,11 +89,10 @@ STAMPED = logs("old_20260101/log", "old_20260102/log", "new_20260103/log")
 @pytest.mark.parametrize(
     "changed",
     [
-        {f"old_2026010{day}/config.json": {"lr": day} for day in (1, 2)},
         {"old_20260102/log.jsonl": STAMPED["old_20260101/log.jsonl"]},
         {"old_20260102/log.jsonl": lines(curve(0.9)[:2])},
     ],
-    ids=["other settings", "a copy", "a failed attempt"],
+    ids=["a copy", "a failed attempt"],
 )
 def test_other_runs_of_one_name_are_no_repeats(tmp_path: Path, changed):
     assert read(write(tmp_path, STAMPED | changed))[0].table["variant"].is_unique

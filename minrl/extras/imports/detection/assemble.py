@@ -40,11 +40,6 @@ from minrl.extras.imports.study import ImportedStudy, StudyCell, build_imported_
 # Runs with the same number of points count steps in different units if their last steps differ by this factor.
 _UNIT_FACTOR = 8.0
 _MIN_CURVE_LENGTH = 5  # shorter curves are not checked for units
-_NOT_TRAINED = re.compile(r"(?<![a-z])(no|without|w/o|pre)[-_ ](rl|training|grpo|finetuning)(?![a-z])", re.IGNORECASE)
-_MODEL_NAME = re.compile(
-    r"(qwen|llama|gemma|mistral|smollm|phi|olmo)([-_. ]?([\d.]+[bm]?|math|coder|instruct|it))+",
-    re.IGNORECASE,
-)
 _REFERENCE_NAMES = ("baseline", "sft", "baseline sft", "sft baseline")
 _HEADLINE_SHARE = 0.5  # a headline needs this share of the variants that the most widely logged result has
 
@@ -80,7 +75,8 @@ def assemble_study(
         "has_seeds": any(entry.has_seed for entry in runs),
         "base" if is_untrained else "baseline": base,
         "benchmarks": benchmarks,
-        "minor": _list_minor_metrics(cells, names, joined.side_notes),
+        "only_benchmark": joined.only_benchmark or None,
+        "minor": _list_minor_metrics(cells, names),
         "filtered": list_post_filter_results(logged),
         "averaged": [cell.run_id for cell in cells if cell.run.is_averaged],
         "guessed_axes": _list_guessed_axes(cells, axes),
@@ -114,18 +110,13 @@ def _list_guessed_axes(cells: Sequence[StudyCell], user_axes: Collection[str]) -
     return sorted({axis for cell in cells for axis in cell.axes if not SETTING_NAME.search(axis)} - spellings)
 
 
-def _list_minor_metrics(cells: Sequence[StudyCell], names: Mapping[str, str], side_notes: Collection[str]) -> list[str]:
-    """The accuracies and rewards that must not be the main result: side notes, and those that few variants have."""
+def _list_minor_metrics(cells: Sequence[StudyCell], names: Mapping[str, str]) -> list[str]:
+    """The accuracies and rewards that must not be the main result, because few variants have them."""
     results = ((key, cell.variant) for cell in cells for key in filter(is_result_metric, cell.run.metrics))
     variants_by_key = group_into_sets((names.get(key, key), variant) for key, variant in results)
-    side_keys = {names.get(key, key) for key in side_notes}
-    max_variants = max((len(variants) for key, variants in variants_by_key.items() if key not in side_keys), default=0)
+    max_variants = max(map(len, variants_by_key.values()), default=0)
     min_variants = max(min(2, max_variants), _HEADLINE_SHARE * max_variants)
-    return sorted(
-        key
-        for key, variants in variants_by_key.items()
-        if len(variants) < min_variants or (key in side_keys and max_variants)
-    )
+    return sorted(key for key, variants in variants_by_key.items() if len(variants) < min_variants)
 
 
 def _truncate_run(entry: JoinedRun, until: int, notes: list[ImportNote]) -> JoinedRun:
@@ -167,15 +158,11 @@ def _find_untrained_variant(runs: Sequence[JoinedRun]) -> str | None:
     shared = find_shared_words(variants)
     trained = {entry.variant for entry in runs if _is_trained(entry)}
     words = {name: _extract_model_words(name, shared) for name in variants - trained}
-    candidates = (
-        [
-            name
-            for name in words
-            if words[name] & UNTRAINED_WORDS and not any(map(is_method_name, words[name] - UNTRAINED_WORDS))
-        ]
-        or [name for name in words if _NOT_TRAINED.search(name)]
-        or [name for name in words if _MODEL_NAME.fullmatch(name.rpartition("/")[2].rpartition("__")[2])]
-    )
+    candidates = [
+        name
+        for name in words
+        if words[name] & UNTRAINED_WORDS and not any(map(is_method_name, words[name] - UNTRAINED_WORDS))
+    ]
     candidates = [name for name in candidates if words[name] <= UNTRAINED_WORDS] or candidates
     return candidates[0] if len(candidates) == 1 < len(variants) else None
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Any
 
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.measures.name_words import VARIANT_COLUMNS, is_metric_name, is_result_metric
+from minrl.analysis.measures.name_words import VARIANT_COLUMNS, is_metric_name
 from minrl.analysis.runs.stores.history import Floats, Ints
 from minrl.core.errors import ConfigError
 from minrl.core.tables import normalize_column_name
@@ -19,27 +19,23 @@ from minrl.extras.imports.numbers import is_missing, is_number, may_have_thousan
 
 MAX_LISTED_COLUMNS = 12
 _INTEGER_WITH_DECIMALS = re.compile(r"\d+\.0+")  # ``3.0``: spreadsheets write seeds like this
-_VERDICT_VALUES = dict.fromkeys(("yes", "y", "correct", "right", "pass", "passed", "✓", "✅"), 1.0)
-_VERDICT_VALUES |= dict.fromkeys(("no", "n", "incorrect", "wrong", "fail", "failed", "✗", "❌"), 0.0)
-_FRACTION = re.compile(r"(\d{1,9}) ?/ ?([1-9]\d{0,8})")
 
 
 class SourceFrame:
-    """A table and its source. Rows are numbered as in the file. left_out: columns that reshaping has dropped."""
+    """A table and its source. Rows are numbered as in the file."""
 
-    def __init__(self, frame: pd.DataFrame, source: str, left_out: Sequence[str] = ()) -> None:
-        self.table, self.source, self.left_out = _clean_frame(frame), source, left_out
+    def __init__(self, frame: pd.DataFrame, source: str) -> None:
+        self.table, self.source = _clean_frame(frame), source
         self.names = [str(name) for name in self.table.columns]
         self._by_key = group_into_lists((normalize_column_name(name), name) for name in self.names)
         self._numbers: dict[str, Floats | None] = {}
-        self.in_words: list[str] = []  # the columns that `parse_numbers` has read with `parse_verdict_column`
         self._cells: dict[str, TextColumn] = {}
 
     def __len__(self) -> int:
         return len(self.table)
 
     def with_table(self, table: pd.DataFrame) -> SourceFrame:
-        return SourceFrame(table, self.source, self.left_out)
+        return SourceFrame(table, self.source)
 
     def find_column(self, names: Iterable[str]) -> str | None:
         """The first column with one of these names. Raises `ConfigError` if several columns fit a name equally."""
@@ -66,10 +62,6 @@ class SourceFrame:
         """The column as numbers, with NaN for missing values; None if a cell is not a number."""
         if name not in self._numbers:
             self._numbers[name] = parse_numeric_column(self.table[name])
-            if self._numbers[name] is None and is_result_metric(name):
-                self._numbers[name] = parse_verdict_column(self.table[name])
-                if self._numbers[name] is not None:
-                    self.in_words.append(name)
         return self._numbers[name]
 
     def holds_numbers(self, name: str) -> bool:
@@ -135,6 +127,10 @@ class SourceFrame:
         columns = map(self.get_text_column, filter(None, names))
         return compute_group_ids(columns, np.zeros(len(self), np.int64) if start is None else start)
 
+    def count_groups(self, names: Iterable[str | None]) -> int:
+        """The number of different combinations of values in these columns."""
+        return int(self.group_rows_by(names).max(initial=-1)) + 1
+
 
 def _clean_frame(frame: pd.DataFrame) -> pd.DataFrame:
     """The table without the row numbers that pandas writes, and with text in place of lists and mappings."""
@@ -171,17 +167,3 @@ def _cell_to_text(value: Any, exact: bool) -> str | None:
         return str(int(value))
     text = " ".join(str(value).split())
     return text.partition(".")[0] if _INTEGER_WITH_DECIMALS.fullmatch(text) else text
-
-
-def parse_verdict_column(column: pd.Series[Any]) -> Floats | None:
-    """A column of results such as ``yes``, ``wrong`` or ``40/100`` as shares; None if it has other cells."""
-    shares = np.full(len(column), np.nan)
-    for index, cell in enumerate(column):
-        text = str(cell).strip().lower()
-        if text in _VERDICT_VALUES:
-            shares[index] = _VERDICT_VALUES[text]
-        elif (match := _FRACTION.fullmatch(text)) and int(match[1]) <= int(match[2]):
-            shares[index] = int(match[1]) / int(match[2])
-        elif not is_missing(cell):
-            return None
-    return shares

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import product
 from pathlib import Path
 
-from minrl.analysis.measures.name_words import is_metric_name
 from minrl.analysis.runs import IMPORTED
 from minrl.analysis.runs.read_options import ROW_NUMBER, ReadOptions
 from minrl.core.errors import ConfigError, did_you_mean
@@ -16,19 +16,15 @@ from minrl.extras.imports.detection.assemble import assemble_study
 from minrl.extras.imports.detection.doubts import collect_detection_doubts
 from minrl.extras.imports.detection.families import FamilySelection, select_file_families
 from minrl.extras.imports.detection.joining import join_run_pieces
-from minrl.extras.imports.detection.labelling import GENERIC_KINDS
 from minrl.extras.imports.detection.names import make_pattern_mismatch_error
 from minrl.extras.imports.detection.report import (
     collect_import_notes,
     format_detection_report,
     serialize_import_choices,
 )
-from minrl.extras.imports.detection.roles import ATTEMPT, RUN_PER_COLUMN
 from minrl.extras.imports.detection.sources import FILE_KINDS, SourceContents, read_sources
-from minrl.extras.imports.pieces import ImportDoubt, ImportNote, StepRepair
+from minrl.extras.imports.detection.tables import ATTEMPT, RUN_PER_COLUMN
 from minrl.extras.imports.study import ImportResult
-
-_ATTEMPTS_AS_VARIANTS = f"the step counter starts again in one file. Is each attempt a variant (--variant {ATTEMPT})?"
 
 
 def detect_study(
@@ -42,53 +38,27 @@ def detect_study(
     contents = read_sources(sources, options, progress)
     selection = select_file_families(contents, options)
     _check_options_used(contents, selection, options)
-    split_by = _detect_multi_run_layout(selection) if options.variant is None and options.seed is None else None
-    if split_by is not None and len(selection.used[0].variants) == 1:
-        retried = detect_study(sources, replace(options, variant=split_by), name, command, progress)
-        if len({cell.variant for cell in retried.study.cells}) > 1:
-            line = f"  the file has several runs, one for each of its {split_by.removesuffix('s')}s"
-            doubts = list(retried.doubts)
-            if split_by == ATTEMPT:  # the files do not name these variants
-                doubts.append(ImportDoubt(_ATTEMPTS_AS_VARIANTS))
-            return replace(retried, lines=[*retried.lines, line], doubts=doubts)
-    study, warnings, notes = assemble_study(
-        name, join_run_pieces(selection.used, options.newest), options.until, options.axes
-    )
-    if split_by == ATTEMPT:
-        question = "" if options.newest else "the step counter starts again in one file. Is each attempt its own run?"
-        notes.append(
-            ImportNote("attempts may also be runs of their own", "As seeds", ("--seed", ATTEMPT), question=question)
-        )
-    warnings += dict.fromkeys(line for family in selection.used for part in family.parts for line in part.warnings)
+    joined = join_run_pieces(selection, options.newest)
+    study, warnings, notes = assemble_study(name, joined, options.until, options.axes)
     notes = collect_import_notes(selection, notes)
     if choices := serialize_import_choices(notes, selection):
         study = replace(study, plan={IMPORTED: {**study.plan[IMPORTED], "choices": choices}})
-    if benchmark := next((family.only_benchmark for family in selection.used if family.only_benchmark), None):
-        study = replace(study, plan={IMPORTED: {**study.plan[IMPORTED], "only_benchmark": benchmark}})
     lines = format_detection_report(study, contents, selection, notes, [command, *sources], options)
-    doubts = collect_detection_doubts(study, contents, selection, notes, options)
+    doubts = collect_detection_doubts(study, contents, selection, options)
+    if options.variant is None and len(selection.used[0].variants) == 1:
+        # One variant leaves nothing to compare, so the draft shows the other reading.
+        for doubt, variant in product(doubts, (RUN_PER_COLUMN, ATTEMPT)):
+            if f"--variant {variant}" in doubt.question:
+                other = detect_study(sources, replace(options, variant=variant), name, command, progress)
+                return replace(other, doubts=[doubt, *other.doubts])
     return ImportResult(study, lines, warnings, doubts, selection.used, contents.root)
-
-
-def _detect_multi_run_layout(selection: FamilySelection) -> str | None:
-    """`ATTEMPT` or `RUN_PER_COLUMN` if one file may hold several runs: one after the other, or one in each column."""
-    main = selection.used[0]
-    if any(StepRepair.RESTARTED in part.notes for part in main.parts):
-        return ATTEMPT
-    is_single_curve = len(main.parts) == 1 == len(main.placed) and main.parts[0].kind in GENERIC_KINDS
-    is_single_curve = is_single_curve and main.parts[0].counter is not None and main.placed[0].piece.run.has_curves
-    return (
-        RUN_PER_COLUMN
-        if is_single_curve and len(main.metrics) > 1 and not any(map(is_metric_name, main.metrics))
-        else None
-    )
 
 
 def _check_options_used(contents: SourceContents, selection: FamilySelection, options: ReadOptions) -> None:
     """Raises `ConfigError` for an option that has had no effect."""
     used = {option for family in selection.used for option in family.used_options}
     if options.pattern and "--pattern" not in used:
-        raise make_pattern_mismatch_error(selection.used[0].placed[0].label, options.pattern)
+        raise make_pattern_mismatch_error(selection.used[0].pieces[0].label, options.pattern)
     column_options = [
         ("--variant", options.variant),
         ("--seed", options.seed),
@@ -116,6 +86,4 @@ def read_trainer_logs(path: Path, kind: str | None = None) -> list[LoggedRun]:
         raise ConfigError(f'{path} has no values with steps: add a whole number as "step" to each line or row')
     first = min((part.kind for part in parts), key=FILE_KINDS.index)
     contents.parts = [part for part in parts if part.kind == first]
-    return [
-        entry.run for entry in join_run_pieces(select_file_families(contents, options).used, newest=True).runs.values()
-    ]
+    return [entry.run for entry in join_run_pieces(select_file_families(contents, options), newest=True).runs.values()]

@@ -1,63 +1,51 @@
-"""Decides whether a detected layout is certain. Each of four conditions that fails gives a question.
-
-1. Every result is used, and only problems and responses are averaged.
-2. Variants and seeds have one source: a format, columns, or a pattern that fits all names.
-3. No other split of the names gives a more regular table (`splits`).
-4. The headline is a known result that all variants have, without a rival.
-
-A layout that is read wrongly needs a study file, and no further rule.
-"""
+"""Collects the open questions about a reading, each of which makes the study a draft."""
 
 from __future__ import annotations
 
 import re
-from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np
 
 from minrl.analysis.measures.headlines import may_be_same_result
-from minrl.analysis.measures.name_words import HELD_OUT_WORDS, get_metric_priority, has_word, is_result_metric
+from minrl.analysis.measures.name_words import (
+    HELD_OUT_WORDS,
+    has_word,
+    is_method_name,
+    is_result_metric,
+)
 from minrl.analysis.runs import IMPORTED
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core.values import join_truncated
-from minrl.extras.imports.detection.families import ExclusionReason, FamilySelection
-from minrl.extras.imports.detection.labelling import GENERIC_KINDS
-from minrl.extras.imports.detection.layouts import DEFAULT_METRIC
+from minrl.extras.imports.detection.families import FamilySelection
 from minrl.extras.imports.detection.report import list_main_metric_keys
 from minrl.extras.imports.detection.sources import SourceContents
-from minrl.extras.imports.detection.splits import find_name_split_doubt
 from minrl.extras.imports.detection.tables import NoNumbersError
 from minrl.extras.imports.formats.sheet import format_relative_path
 from minrl.extras.imports.groups import common_prefix_length, group_into_lists, group_into_sets
-from minrl.extras.imports.pieces import FileFamily, FilePart, ImportDoubt, ImportNote
+from minrl.extras.imports.pieces import GENERIC_KINDS, FileFamily, FilePart, ImportDoubt
 from minrl.extras.imports.scores import equal_up_to_rounding
 from minrl.extras.imports.study import ImportedStudy, StudyCell
 
-_DERIVED_NAME = re.compile(r"(improvement|delta|diff|difference|gain|change|comparison)s?|.+[-_ ]vs\.?[-_ ].+", re.I)
-# Such files sum up the study's own runs, or show some of their responses.
-_ABOUT_THE_SAME_RUNS = (ExclusionReason.DIFFERENCES, ExclusionReason.EXAMPLES)
+_WORD_SEPARATOR = re.compile(r"[_/ ]+|(?<!\de)-")
+_MAX_SINGLE_RUN_VARIANTS = 20  # variants with one run each; few studies train as many methods
 
 
 def collect_detection_doubts(
-    study: ImportedStudy,
-    contents: SourceContents,
-    selection: FamilySelection,
-    notes: Sequence[ImportNote],
-    options: ReadOptions,
+    study: ImportedStudy, contents: SourceContents, selection: FamilySelection, options: ReadOptions
 ) -> list[ImportDoubt]:
     """All open questions, first those that came up while the files were read. Options answer some in advance."""
-    doubts = [ImportDoubt(note.question) for note in notes if note.question]
+    main, doubts = selection.used[0], list[ImportDoubt]()
     for family in selection.used:
         doubts += [*family.doubts, *(doubt for part in family.parts for doubt in part.doubts)]
     doubts += _check_skipped_results(study, selection)
-    doubts += _check_unreadable_files(contents)
+    doubts += _check_unreadable_files(contents, main)
     if options.variant is None and options.pattern is None:
-        doubts += _check_variant_names(study, selection.used[0])
+        doubts += _check_variant_names(study, main)
     if options.pattern is None:
         doubts += _check_resumed_logs(study)
     if not options.metrics:
-        doubts += _check_main_metric(study, selection.used[0])
+        doubts += _check_main_metric(study, main)
     for axis in study.plan[IMPORTED].get("guessed_axes", ()):
         question = f"each run has results for several values of {axis}. Does one count (--at), or their mean (--axis)?"
         doubts.append(ImportDoubt(question, axis=axis))
@@ -65,82 +53,76 @@ def collect_detection_doubts(
 
 
 def _check_skipped_results(study: ImportedStudy, selection: FamilySelection) -> Iterator[ImportDoubt]:
-    """Asks about skipped files with results that the study does not have."""
+    """Asks about skipped files with results that the study does not have. Markdown next to data is a report."""
     main = selection.used[0].parts[0]
-    best = min(get_metric_priority(key) for family in selection.used for key in family.metrics)
     for family, reason in selection.left_out:
-        first, results = family.parts[0], list(filter(is_result_metric, family.metrics))
-        if not results or reason in _ABOUT_THE_SAME_RUNS or _duplicates_study_results(family, study):
-            continue
-        if first.kind == "markdown" and main.kind != "markdown":  # a report about the data
-            continue
-        is_lesser = reason in (ExclusionReason.FEWER_SEEDS, ExclusionReason.NO_STEPS) or (
-            first.kind in GENERIC_KINDS and main.kind not in GENERIC_KINDS
-        )
-        if is_lesser and min(map(get_metric_priority, results)) >= best:
-            continue
-        question = (
-            f"{_format_source(first)} has results of other runs ({join_truncated(family.variants, 3)}) than "
-            f"{_format_source(main)}."
-        )
-        affected = tuple(family.variants) if len(family.variants) == 1 else ()
-        yield ImportDoubt(f"{question} Which files are the study?", affected, is_of_headline=is_lesser)
+        first = family.parts[0]
+        if (first.kind != "markdown" or main.kind == "markdown") and not _duplicates_study_results(family, study):
+            question = f"{_format_source(first)} has {reason} than {_format_source(main)}."
+            yield ImportDoubt(f"{question} Which files are the study?")
 
 
-def _check_unreadable_files(contents: SourceContents) -> Iterator[ImportDoubt]:
-    """Asks about files that cannot be read, if they are named like results or are most of the files."""
-    unreadable = [file for file, error in contents.errors.items() if not isinstance(error, NoNumbersError)]
-    if len(unreadable) <= len({part.file for part in contents.parts}):
-        unreadable = [file for file in unreadable if is_result_metric(file.stem)]
+def _check_unreadable_files(contents: SourceContents, main: FileFamily) -> Iterator[ImportDoubt]:
+    """Asks about files that cannot be read, if they are named like results or have the suffix of the study's files."""
+    suffixes = {part.file.suffix for part in main.parts if part.file is not None}
+    unreadable = [
+        format_relative_path(file)
+        for file, error in contents.errors.items()
+        if not isinstance(error, NoNumbersError) and (file.suffix in suffixes or is_result_metric(file.stem))
+    ]
     if unreadable:
-        yield ImportDoubt(
-            f"{join_truncated(list(map(format_relative_path, unreadable)), 2)} cannot be read. Are results of the "
-            "study missing?"
-        )
-
-
-def _duplicates_study_results(family: FileFamily, study: ImportedStudy) -> bool:
-    """Whether each of its results is the last value of a run, or a variant's mean of these."""
-    last_values = group_into_lists(
-        ((cell.point, key), values[-1])
-        for cell in study.cells
-        for key, (_, values) in cell.run.metrics.items()
-        if is_result_metric(key) and len(values)
-    )
-    known = np.array([value for values in last_values.values() for value in (*values, np.mean(values))])
-    family_values = (
-        values[-1] for entry in family.placed for key, (_, values) in entry.run.metrics.items() if is_result_metric(key)
-    )
-    return all(np.isclose(known, value, rtol=0, atol=5e-5).any() for value in family_values)
+        yield ImportDoubt(f"{join_truncated(unreadable, 2)} cannot be read. Are results of the study missing?")
 
 
 def _check_variant_names(study: ImportedStudy, main: FileFamily) -> Iterator[ImportDoubt]:
-    """Asks unless all variants and seeds come from one source, and their names have no other split."""
-    if any(part.edits.moved for part in main.parts) and DEFAULT_METRIC in main.metrics and len(main.metrics) > 1:
-        example = next(name for part in main.parts for name in part.edits.moved)
-        yield ImportDoubt(
-            f"the column {example} is a run. Is {min(main.metrics - {DEFAULT_METRIC})} one, too, or a metric?"
-        )
-    if any(entry.piece.variant is not None and entry.piece.seed for entry in main.placed):
+    """Asks if the names of variants may contain something else, or if variants may be in the names of metrics."""
+    if main.parts[0].kind in GENERIC_KINDS and not any(part.names_runs for part in main.parts):
+        columns = sorted(key for key in main.metrics if is_method_name(key) and "loss" not in key.lower())
+        if len(columns) > 1 and len(main.variants) == 1:
+            yield ImportDoubt(f"are {join_truncated(columns, 3)} metrics of one run, or variants (--variant columns)?")
+    if all({"variant", "seed"} <= part.study_keys.keys() for part in main.parts):
         return
     references = {cell.variant for cell in study.cells if cell.is_reference}
-    seeds = group_into_sets((entry.variant, entry.seed) for entry in main.placed if entry.variant not in references)
-    if calculated := tuple(filter(_DERIVED_NAME.fullmatch, seeds)):
-        yield ImportDoubt(f"is {calculated[0]} a variant, or calculated from others?", calculated)
-    if main.parts[0].columns.get("variant") == "variant":
-        return
-    if mixed := tuple(
-        name for name, variant_seeds in seeds.items() if None in variant_seeds and len(variant_seeds) > 1
-    ):
+    seeds = group_into_sets((piece.variant, piece.seed) for piece in main.pieces if piece.variant not in references)
+    if mixed := tuple(name for name, numbers in seeds.items() if None in numbers and len(numbers) > 1):
         yield ImportDoubt(f"one result of {mixed[0]} has no seed. Is it another run, or a summary?", mixed)
-    depths = Counter(name.count("/") for name in seeds)
-    if len(depths) > 1 and not any(part.names_runs for part in main.parts):
-        irregular = tuple(name for name in seeds if name.count("/") != depths.most_common(1)[0][0])
+    if nested := tuple(name for name in seeds if name.rpartition("/")[0] in seeds):
+        yield ImportDoubt(f"{nested[0]} is in the folder of another run. Is it a variant, too?", nested)
+    if len(seeds) > _MAX_SINGLE_RUN_VARIANTS and all(len(numbers) == 1 for numbers in seeds.values()):
         yield ImportDoubt(
-            f"the path of {irregular[0]} has another form than the others. Is it a variant like them?", irregular
+            f"are there {len(seeds)} variants with one run each, or do their names include seeds or steps?"
         )
-    if doubt := find_name_split_doubt(seeds):
+    elif doubt := _find_names_of_one_variant(seeds):
         yield doubt
+
+
+def _find_names_of_one_variant(seeds: Mapping[str, set[int | None]]) -> ImportDoubt | None:
+    """Asks about names that differ in one word, if this is a bare number, or if their seeds complement each other."""
+    words_by_form = group_into_lists(pair for name in sorted(seeds) for pair in _iter_name_forms(name))
+    complementary = []
+    for form, named in words_by_form.items():
+        names = tuple(name for name, _ in named)
+        words = join_truncated([word for _, word in named if word], 4)
+        recorded = [seed for name in names for seed in seeds[name]]
+        if len(names) > 1 and set(recorded) == {None} and all(word.isdecimal() for _, word in named):
+            question = f"are {words} in the names parts of the variants, or seeds or steps?"
+            return ImportDoubt(f"{question} State it with --pattern.", names)
+        if form and len(names) > 1 and None not in recorded and len(set(recorded)) == len(recorded):
+            complementary.append((words, names))
+    if len(complementary) > 1:
+        words, _ = complementary[0]
+        question = f"without {words} in their names, the runs are fewer variants with more seeds."
+        affected = tuple(dict.fromkeys(name for _, names in complementary for name in names))
+        return ImportDoubt(f"{question} Are these the variants? State it with --pattern.", affected)
+    return None
+
+
+def _iter_name_forms(name: str) -> Iterator[tuple[tuple[str, ...], tuple[str, str]]]:
+    """For each word of a name, the other words, and the name with this word. The first form leaves out no word."""
+    words = _WORD_SEPARATOR.split(name)
+    yield tuple(words), (name, "")
+    for index, word in enumerate(words):
+        yield (*words[:index], *words[index + 1 :]), (name, word)
 
 
 def _check_resumed_logs(study: ImportedStudy) -> Iterator[ImportDoubt]:
@@ -217,3 +199,18 @@ def _format_source(part: FilePart) -> str:
     if part.file is None:
         return "a server"
     return f"{format_relative_path(part.file)}#{part.title}" if part.title else format_relative_path(part.file)
+
+
+def _duplicates_study_results(family: FileFamily, study: ImportedStudy) -> bool:
+    """Whether each of its results is the last value of a run, or a variant's mean of these."""
+    last_values = group_into_lists(
+        ((cell.point, key), values[-1])
+        for cell in study.cells
+        for key, (_, values) in cell.run.metrics.items()
+        if is_result_metric(key) and len(values)
+    )
+    known = np.array([value for values in last_values.values() for value in (*values, np.mean(values))])
+    family_values = (
+        values[-1] for piece in family.pieces for key, (_, values) in piece.run.metrics.items() if is_result_metric(key)
+    )
+    return all(np.isclose(known, value, rtol=0, atol=5e-5).any() for value in family_values)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import glob
 import os
 import shlex
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -26,7 +26,7 @@ from minrl.extras.imports.pieces import FileFamily, ImportNote
 from minrl.extras.imports.study import ImportedStudy
 from minrl.extras.imports.summary import format_import_summary
 
-MAX_STORED_SKIPS, MAX_LISTED_FILES, MAX_ALTERNATIVES = 12, 3, 3
+MAX_STORED_SKIPS, MAX_LISTED_FILES = 12, 3
 
 
 def format_detection_report(
@@ -52,16 +52,9 @@ def format_detection_report(
 
 def collect_import_notes(selection: FamilySelection, study_notes: Sequence[ImportNote]) -> list[ImportNote]:
     """Every decision about the files that are used, each once."""
-    by_text = group_into_lists(
-        (str(text), _summarize_files(family)) for family in selection.used for text in _list_part_notes(family)
-    )
-    file_notes = [
-        ImportNote(text if len(files) == len(selection.used) else f"{text}: {join_truncated(files, 2)}")
-        for text, files in by_text.items()
-    ]
-    return list(
-        dict.fromkeys((*file_notes, *(note for family in selection.used for note in family.notes), *study_notes))
-    )
+    notes = [ImportNote(text) for family in selection.used for part in family.parts for text in part.notes]
+    notes += [note for family in selection.used for note in family.notes]
+    return list(dict.fromkeys([*notes, *study_notes]))
 
 
 def serialize_import_choices(notes: Sequence[ImportNote], selection: FamilySelection) -> list[dict[str, Any]]:
@@ -124,10 +117,6 @@ def _describe_source_files(families: Sequence[FileFamily]) -> str:
     return f"from {join_truncated(list(dict.fromkeys(map(_summarize_files, families))), 5)}"
 
 
-def _list_part_notes(family: FileFamily) -> list[str]:
-    return list(dict.fromkeys(note for part in family.parts for note in part.notes))
-
-
 def _format_table_suffix(family: FileFamily) -> str:
     """``#2`` for the second table of a file."""
     titles = {part.title for part in family.parts}
@@ -142,7 +131,7 @@ def _summarize_files(family: FileFamily) -> str:
     """Names the files of a family: ``logs/*/metrics.csv (6 files)``."""
     files, title = _list_files(family), _format_table_suffix(family)
     if not files:
-        return redact_credentials(family.placed[0].piece.run.source)
+        return redact_credentials(family.pieces[0].run.source)
     return _infer_path_glob(files) + title + (f" ({len(files)} files)" if len(files) > 1 else "")
 
 
@@ -169,24 +158,8 @@ def _infer_name_glob(names: Sequence[str]) -> str:
 def _describe_skipped_files(
     contents: SourceContents, selection: FamilySelection, is_complete: bool
 ) -> Iterator[ImportNote]:
-    """All files that are not in the study. Those that could be a study of their own come with their command.
-
-    is_complete: lists every file. Otherwise long lists are cut.
-    """
-    by_reason: dict[str, list[str]] = defaultdict(list)
-    alternatives = [family for family, _ in selection.left_out if len(family.variants) > 1][:MAX_ALTERNATIVES]
-    for family, reason in selection.left_out:
-        if any(family is other for other in alternatives):
-            files, title = _list_files(family), _format_table_suffix(family)
-            sources = (
-                [f"{format_relative_path(file)}{title}" for file in files]
-                if len(files) <= MAX_LISTED_FILES
-                else [_infer_path_glob(files) + title]
-            )
-            text = f"skipped {_summarize_files(family)}: {reason} ({join_truncated(family.variants, 3)})"
-            yield ImportNote(text, "For these", sources=tuple(sources))
-        else:
-            by_reason[reason].append(_summarize_files(family))
+    """All files that are not in the study. is_complete: lists every file. Otherwise long lists are cut."""
+    by_reason = group_into_lists((reason, _summarize_files(family)) for family, reason in selection.left_out)
     for kind, count in Counter(contents.other_kinds.values()).items():
         text = f"skipped {pluralize(count, 'file')} of the kind {kind}, as another tool has the runs"
         yield ImportNote(text, "For these", ("--kind", kind))
@@ -216,9 +189,6 @@ def _format_note_with_command(note: ImportNote, command: Sequence[str], options:
     if note.options and note.options[0] in user_options and len(note.options) > 1:
         index = user_options.index(note.options[0])
         del user_options[index : index + 2]
-    if note.sources:
-        arguments = [*note.sources, *note.options]
-    else:
-        sources = [redact_credentials(source) if "://" in source else source for source in command[1:]]
-        arguments = [*sources, *user_options, *note.options]
+    sources = [redact_credentials(source) if "://" in source else source for source in command[1:]]
+    arguments = [*sources, *user_options, *note.options]
     return f"{note.text}. {note.other}: `minrl {command[0]} {shlex.join(arguments)}`"

@@ -22,10 +22,9 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path
 from minrl.core.limits import MAX_VALUES, LimitError
 from minrl.core.tables.sizes import check_text_size
-from minrl.core.tables.text_files import iter_text_lines, name_file_in_errors
 from minrl.core.terminal import escape_unprintable
 from minrl.extras.imports import FileProgress, LoggedRun, baseline_file
-from minrl.extras.imports.detection.nested_json import read_json_sheets
+from minrl.extras.imports.detection.json_tables import read_json_sheets
 from minrl.extras.imports.detection.printed_metrics import read_printed_metrics
 from minrl.extras.imports.detection.tables import NoNumbersError, parse_sheet
 from minrl.extras.imports.formats import FORMATS, console, sidecars, trackers
@@ -33,7 +32,6 @@ from minrl.extras.imports.formats.markdown import read_markdown_tables
 from minrl.extras.imports.formats.mlflow_runs import NoStoreError, read_mlflow_server
 from minrl.extras.imports.formats.settings import normalize_model_key, read_settings_file
 from minrl.extras.imports.formats.sheet import (
-    HEAD_BYTES,
     Sheet,
     SkipReason,
     ToolFormat,
@@ -69,12 +67,6 @@ _SKIPPED_FOLDER_MARKS = ({"index.html", "late_means.csv"}, {"claims.html"}, {"di
 _MINRL_OUTPUT_FOLDERS = {"compare", "claims", "reports"}
 _IGNORED_FOLDERS = (".git", ".ipynb_checkpoints", "__pycache__", "__MACOSX", "node_modules")
 _GZIP_CONSOLE = "compressed console"
-# Whole files that cannot have results. Their readers would need a hundred times as long to find that out.
-_ONLY_TEXT = {
-    "markdown": re.compile(rb"[^|]*"),
-    "console": re.compile(rb"[A-Za-z][^:=,;|\t\n]*\n?|[A-Za-z][^\d,;|\t]*"),
-    "json": re.compile(rb'\s*\{(?:\s*"\w+"\s*:\s*"[A-Za-z]+ [^"\\]*"\s*+,?)++\}\s*'),
-}
 
 
 @dataclass
@@ -273,7 +265,7 @@ class _SourceFileReader:
         if file.suffix == ".gz" and re.search(r"\.(log|out)\b", file.name):
             return _GZIP_CONSOLE
         kind = self._infer_kind_from_name(file)
-        if (kind or file.suffix in (".eval", *console.SUFFIXES)) and (reader := self._detect_format(file, kind)):
+        if (kind or file.suffix in (".eval", *console.SUFFIXES)) and (reader := self._detect_format(file)):
             return reader
         return str(user_kind) if user_kind in READERS else kind or SkipReason.OTHER_FILES
 
@@ -285,10 +277,8 @@ class _SourceFileReader:
         ending = ".log" if suffix[1:].isdecimal() and file.stem.endswith(".log") else ending.lower()
         return _KIND_BY_SUFFIX.get(ending, "table" if self.is_named else "")
 
-    def _detect_format(self, file: Path, kind: str) -> ToolFormat | SkipReason | None:
+    def _detect_format(self, file: Path) -> ToolFormat | SkipReason | None:
         start = read_file_head(file)
-        if not self.is_named and len(start) < HEAD_BYTES and kind in _ONLY_TEXT and _ONLY_TEXT[kind].fullmatch(start):
-            return SkipReason.NO_TABLE if kind == "markdown" else SkipReason.NO_NUMBERS
         if not self.is_named and baseline_file.has_baseline_format(file):
             return SkipReason.BASELINE
         allowed = (tool for tool in FORMATS if self.options.kind in (None, tool.kind) or tool is sidecars.FORMAT)
@@ -323,16 +313,10 @@ class _SourceFileReader:
         return sum(len(part.pieces) for part in best) > 1
 
     def _read_with_format(self, tool: ToolFormat, files: Sequence[Path]) -> None:
-        batches: list[Sequence[Path]] = [files]
-        if tool is console.FORMAT:
-            batches = [[file] for file in files]
-        for batch in batches:
-            sheets, unused = tool.read(batch)
-            self.contents.skipped |= unused
-            for sheet in self._with_progress(sheets):
-                self._add_file(tool.kind, sheet.file, partial(list, [sheet]))
-            if tool is console.FORMAT:
-                self._add_file(tool.kind, batch[0], partial(read_printed_metrics, batch[0], only_results=bool(sheets)))
+        sheets, unused = tool.read(files)
+        self.contents.skipped |= unused
+        for sheet in self._with_progress(sheets):
+            self._add_file(tool.kind, sheet.file, partial(list, [sheet]))
 
     def _add_file(self, kind: str, file: Path, read: Callable[[], Sequence[Sheet]]) -> None:
         """Adds the parts of a file, or why it has none. An empty log is a run that has failed."""
@@ -350,8 +334,6 @@ class _SourceFileReader:
         serious = [error for error in errors if not isinstance(error, NoNumbersError)]
         if serious or (errors and not is_used):
             contents.errors[file] = (serious or errors)[0]
-        elif is_used and contents.skipped.get(file) == SkipReason.NO_METRICS:
-            del contents.skipped[file]
         elif not is_used:
             contents.skipped.setdefault(file, SkipReason.NO_TABLE if kind == "markdown" else SkipReason.NO_NUMBERS)
 
@@ -418,22 +400,6 @@ def _read_table_sheets(file: Path, options: ReadOptions) -> list[Sheet]:
     return [Sheet(rows, file, make_virtual_table_path(file, name), part=name) for name, rows in tables.items()]
 
 
-def _read_text_sheets(file: Path, options: ReadOptions) -> list[Sheet]:
-    """Printed numbers. A ``.txt`` file may also be a table or JSON."""
-    sheets = read_printed_metrics(file)
-    if not sheets:
-        with name_file_in_errors(file):
-            next(iter_text_lines(file), None)  # a log in another encoding is an error, and not a file without numbers
-    if sheets or file.suffix.lower() != ".txt":
-        return sheets
-    try:
-        return read_markdown_tables(file) or _read_table_sheets(file, options)
-    except LimitError:
-        raise
-    except ConfigError as error:
-        raise NoNumbersError(str(error)) from error
-
-
 def _read_gzip_log(file: Path) -> list[Sheet]:
     """Reads console output in a ``.gz`` file. Raises `ConfigError` if it is corrupted or too large."""
     with tempfile.TemporaryDirectory() as folder:
@@ -447,8 +413,7 @@ def _read_gzip_log(file: Path) -> list[Sheet]:
             raise LimitError(f"{file}: {error}") from None
         except (OSError, EOFError, zlib.error) as error:
             raise ConfigError(f"{file} cannot be unpacked: {error}") from error
-        trainer_sheets = console.FORMAT.read([plain])[0]
-        sheets = [*trainer_sheets, *read_printed_metrics(plain, only_results=bool(trainer_sheets))]
+        sheets = console.FORMAT.read([plain])[0] or read_printed_metrics(plain)
     return [replace(sheet, file=file) for sheet in sheets]
 
 
@@ -457,5 +422,5 @@ READERS: Mapping[str, Callable[[Path, ReadOptions], Sequence[Sheet]]] = {
     "jsonl": lambda file, _: read_json_sheets(file),
     "json": lambda file, _: read_json_sheets(file),
     "markdown": lambda file, _: read_markdown_tables(file),
-    "console": _read_text_sheets,
+    "console": lambda file, _: read_printed_metrics(file),
 }

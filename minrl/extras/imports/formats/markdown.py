@@ -16,12 +16,11 @@ _HEADER_SEPARATOR = re.compile(r"\s*\|?(\s*:?-+:?\s*\|)+(\s*:?-+:?\s*)?")
 _MARKUP = re.compile(r"\*\*|`|(?<!\w)__|__(?!\w)|</?(?:b|i|u|em|strong|sup|sub|br)\s*/?>|^[*_](?=.*[*_]$)|[*]$")
 _LINK = re.compile(r"\[([^\]]*)\]\([^)]*\)")
 NUMBER_REGEX = r"[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d+)?"
-_COMMENT = r"(?:±|\+/?-|[(\[@]|(?<= )(?:chars|tokens?|steps?|pp)\b).*|[^\w%/.,]+"
-_COMMENTED = re.compile(rf"[~≈]?({NUMBER_REGEX}\s?%?)\s*(?:{_COMMENT})?")
+_COMMENTED = re.compile(rf"({NUMBER_REGEX}\s?%?)\s*(?:\([^±]*\)|[^\w%/.,]+)")
 
 
 def read_markdown_tables(file: Path) -> list[Sheet]:
-    """A sheet for each table. Of ``0.52 ± 0.01`` and ``0.52 (+0.03)`` the first number counts."""
+    """A sheet for each table. Of ``0.52 (+0.03)`` the first number counts."""
     with name_file_in_errors(file):
         lines = list(enumerate(read_text(file, is_lines=True).splitlines(), 1))
     blocks = [list(block) for is_row, block in groupby(lines, lambda line: "|" in line[1]) if is_row]
@@ -60,7 +59,14 @@ def _parse_table(header: Sequence[str], lines: Sequence[tuple[int, str]]) -> pd.
 
 def _split_row_cells(line: str) -> list[str]:
     cells = re.split(r"(?<!\\)\|", line.strip().removeprefix("|").removesuffix("|"))
-    return [_MARKUP.sub("", _LINK.sub(r"\1", cell).strip()).replace("\\", "").strip() for cell in cells]
+    return [
+        _MARKUP.sub("", _LINK.sub(r"\1", cell).strip())
+        .replace("\\pm", "±")
+        .replace("$±$", "±")
+        .replace("\\", "")
+        .strip()
+        for cell in cells
+    ]
 
 
 def _strip_number_comment(cell: str) -> str | None:

@@ -42,6 +42,7 @@ class Sheet:
     part: which part of the file it is, if the file has several.
     is_counted: the file has no steps, and the reader has numbered its lines.
     notes: what else the reader has decided.
+    json_path: the keys that lead to the rows, as in the key ``rows`` of a study file.
     """
 
     rows: Sequence[Mapping[str, Any]] | pd.DataFrame
@@ -52,6 +53,7 @@ class Sheet:
     part: str = ""
     is_counted: bool = False
     notes: Sequence[str] = ()
+    json_path: str = ""
 
 
 @dataclass(frozen=True)

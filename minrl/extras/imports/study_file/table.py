@@ -15,7 +15,7 @@ from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.values import format_scalar, is_lossless_to_format, join_truncated
 from minrl.extras.imports.formats.sheet import format_relative_path
 from minrl.extras.imports.groups import Mask, TextColumn, compute_group_ids, group_into_lists
-from minrl.extras.imports.numbers import parse_numeric_column
+from minrl.extras.imports.numbers import parse_numeric_column, strip_spread
 from minrl.extras.imports.study_file.rows import FileTable
 from minrl.extras.imports.study_file.templates import compile_template, fill_template, list_placeholders
 
@@ -172,7 +172,8 @@ class StudyFileRows:
         codes, used_codes = pd.factorize(cells.codes[rows])
         suffix = "%" if is_percent else ""
         texts = pd.Series(
-            [cells.texts[code].removesuffix(suffix) if code >= 0 else None for code in used_codes], dtype=object
+            [strip_spread(cells.texts[code]).removesuffix(suffix) if code >= 0 else None for code in used_codes],
+            dtype=object,
         )
         if (values := parse_numeric_column(texts)) is None:
             invalid_code = used_codes[

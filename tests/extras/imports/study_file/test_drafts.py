@@ -50,31 +50,31 @@ OTHER_FILES = {"a.csv": TIDY, "b.csv": "model,eval_reward\nx,1\ny,2\n"}
 DOUBTFUL = {
     "Which files": OTHER_FILES,
     "seeds": {f"{a}_{n}_final.json": {"accuracy": n / 999} for a in ("de", "en") for n in (5, 31, 250)},
-    "shot": {f"{a}_{n}shot.json": {"accuracy": n / 9} for a in "xy" for n in (0, 5)},
-    "improvement": {"a.json": {name: {"accuracy": 0.5, "n": 1} for name in ("base", "tuned", "improvement")}},
-    "or a metric": {"a.csv": "step,grpo x,grpo y,dapo x,zeta x\n1,1,2,3,4\n2,2,3,4,5\n"},
+    "--variant columns": {"a.csv": "step,grpo x,grpo y,dapo x,zeta x\n1,1,2,3,4\n2,2,3,4,5\n"},
     "only 1 of 3": {
         f"{a}/trainer_state.json": {"log_history": [{"step": 1, "loss": 1, a: 1}]} for a in ("reward", "x", "y")
     },
-    "lab, cloud": {
+    "cloud, lab": {
         f"{'lab' if n < 2 else 'cloud'}/{a}_seed{n}.json": {"accuracy": n / 9 + len(a) / 7}
         for a in ("x", "yy")
         for n in range(4)
     },
     "again": {f"{a}{'_again' if n > 1 else ''}_seed{n}.json": {"accuracy": n / 9} for a in "xy" for n in range(4)},
-    "test sets": {f"{a}_{b}.json": {"accuracy": len(a + b) / 20} for a in ("x", "yy") for b in ("easy", "tough")},
-    "Scatter": {"a.csv": "method,seed 0,seed 1,Scatter\nx,0.1,0.2,0.07\ny,0.3,0.5,0.14\n"},
     "no seed": {f"{name}.json": {"accuracy": len(name) / 20} for name in ("x", "x_seed1", "x_seed22", "y_seed1")},
+    "Are they repeats": {f"{a}_2026010{n}.csv": f"acc\n0.{n + len(a)}" for a in ("x", "yy") for n in (1, 2)},
+    "--seed row": {"a.csv": "variant,accuracy\nx,0.1\nx,0.2\ny,0.3\ny,0.5\n"},
+    "seeds, or steps": {f"{a}_s{n}.json": {"accuracy": n / 99} for a in "xy" for n in (10, 20, 30)},
+    "several files": {"qwen.csv": TIDY, "llama.csv": TIDY.replace("0.", "0.0")},
     "val_accuracy": {"a.csv": "variant,accuracy,val_accuracy\nx,0.9,0.3\ny,0.5,0.4\n"},
     "wobble": {"a.csv": "variant,wobble,drift\nx,0.9,0.3\ny,0.5,0.4\n"},
     "language": {"a.csv": "variant,language,accuracy\nx,de,0.9\nx,en,0.3\ny,de,0.5\ny,en,0.4\n"},
-    "Are they steps": {
+    "sample_size": {
         "a.csv": "method,seed,sample_size,accuracy\n"
         + "".join(f"{a},{seed},{2**n},0.{n + seed}\n" for a in "xy" for seed in (0, 1) for n in range(12))
     },
-    "each attempt": {"a.csv": "step,reward\n" + "".join(f"{step},0.{step + n}\n" for n in (1, 2) for step in range(6))},
+    "starts again": {"a.csv": "step,reward\n" + "".join(f"{step},0.{step + n}\n" for n in (1, 2) for step in range(6))},
     "cannot be read": {"a.csv": TIDY, "gsm8k_accuracy.json": "{'accuracy': 0.3"},
-    "--axis use_kl": {"a.csv": with_switch("use_kl")},
+    "use_kl": {"a.csv": with_switch("use_kl")},
     "model_name": {"a.csv": with_switch("model", ("qwen", "llama"))},
     "new-resume": with_second_log("new_seed0_resume", range(6, 11)),
     "new_retry": with_second_log("new_retry_seed0", range(1, 11)),
@@ -130,6 +130,7 @@ def test_a_doubt_about_other_variants_does_not_stop_the_gate(tmp_path):
 CURVE = "step,eval_accuracy\n0,0.1\n10,0.{}\n"
 CLEAR = {
     "a table": {"a.csv": TIDY},
+    "percentages": {"a.csv": "method,accuracy\nx,41.5\ny,48\n"},
     "folders": {f"{a}/seed{n}/metrics.csv": CURVE.format(n + 2 + len(a)) for a in ("x", "yy") for n in range(3)},
     "benchmarks": {f"{a}_{b}.json": {"accuracy": len(a + b) / 20} for a in ("x", "yy") for b in ("gsm8k", "mbpp")},
     "a printed log that was resumed": {
@@ -142,7 +143,6 @@ CLEAR = {
         for n in range(3)
         for split in ("train", "val")
     },
-    "repeats with start times": {f"{a}_2026010{n}.csv": CURVE.format(n + len(a)) for a in ("x", "yy") for n in (1, 2)},
     "seeds in settings": {
         name: content
         for n, run in enumerate("abcd")
@@ -179,7 +179,6 @@ def test_a_saved_description_gives_the_same_differences(tmp_path, name):
 
 
 IRREGULAR = {
-    "a text in a result": {"a.csv": TIDY + "new,3,OOM\n"},
     "repeats next to seeds": {
         f"{name}.csv": CURVE.format(at + 2) for at, name in enumerate(("x_run1", "x_run2", "y_seed0", "y_seed1"))
     },
@@ -187,12 +186,18 @@ IRREGULAR = {
 }
 
 
-@pytest.mark.parametrize("name", [*DOUBTFUL, *IRREGULAR])
+@pytest.mark.parametrize("name", [name for name in (*DOUBTFUL, *IRREGULAR) if name != "no seed"])
 def test_a_saved_draft_loads(tmp_path, name):
     root = write(tmp_path / "files", (DOUBTFUL | IRREGULAR)[name])
     detected = opened(root).runs
     write_detected_study_file([str(root)], ReadOptions())
-    assert {*opened(root).runs["point"].str.lower()} <= {*detected["point"].str.lower()}
+    assert len(opened(root).runs) == len(detected)
+
+
+@pytest.mark.parametrize(("files", "cause"), [(DOUBTFUL["no seed"], "seed"), ({"a.csv": TIDY + "new,3,OOM\n"}, "OOM")])
+def test_a_description_that_needs_a_decision_names_it(tmp_path, files, cause):
+    with pytest.raises(ConfigError, match=f"not saved.*{cause}"):
+        write_detected_study_file([str(write(tmp_path, files))], ReadOptions())
 
 
 def test_a_description_that_does_not_load_replaces_no_file(tmp_path):
@@ -208,7 +213,7 @@ def test_a_description_that_does_not_load_replaces_no_file(tmp_path):
 def test_a_switch_that_is_named_like_a_metric_loses_no_run(tmp_path, switch):
     root = write(tmp_path / "files", {"a.csv": with_switch(*switch)})
     draft, answered = opened(root, newest=True), opened(root, axis=[switch[0]])
-    assert f"--axis {switch[0]}" in draft.table().brief.answer
+    assert f"values of {switch[0]}" in draft.table().brief.answer
     assert answered.compare("new", "old").is_tested
     assert len(draft.runs) == len(answered.runs) == 8 * len(switch[1])
 
@@ -235,7 +240,7 @@ def test_a_hash_is_no_metric(tmp_path, content):
 
 
 def test_import_choices_are_stored_with_the_study(tmp_path):
-    root = write(tmp_path / "files", {f"{a}_{n}.csv": CURVE.format(n * len(a)) for a in ("x", "yy") for n in (1, 2, 3)})
+    root = write(tmp_path / "files", CLEAR["seeds in settings"])
     minrl.import_runs(root, "kept", tmp_path / "runs")
     kept = minrl.open_study("kept", tmp_path / "runs")
     for study in (opened(root), kept):
@@ -249,17 +254,9 @@ def test_detection_never_overrides_the_variant(tmp_path):
         opened(write(tmp_path / "files", DOUBTFUL["differ in size"]), variant="method")
 
 
-def test_summary_row_is_dropped_only_if_it_is_a_statistic_of_the_others(tmp_path):
+def test_a_variant_may_be_named_like_a_summary(tmp_path):
     named = write(tmp_path / "a", {"a.csv": "variant,seed,accuracy\n" + seeded({"mean": 0.2, "sum": 0.3, "x": 0.5})})
     assert {*opened(named).runs["variant"]} == {"mean", "sum", "x"}
-    summed = write(tmp_path / "b", {"a.csv": "variant,accuracy\nx,0.2\ny,0.4\nmean,0.3\n"})
-    assert {*opened(summed).runs["variant"]} == {"x", "y"}
-
-
-def test_a_label_for_each_step_names_no_run(tmp_path):
-    rows = [f"{line},ckpt-{step},{step},0.{step}" for line in "xy" for step in (10, 20, 30)]
-    study = opened(write(tmp_path / "a", {"a.csv": "\n".join(["line,label,step,accuracy", *rows])}))
-    assert {*study.runs["variant"]} == {"x", "y"}
 
 
 def test_a_variant_with_seeds_is_not_called_untrained(tmp_path):
