@@ -13,6 +13,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 BUNDLE = "minrl/core/starter_files.json"
+CHANGELOG = "CHANGELOG.md"  # a part of the manual, because it has the upgrade steps
 FOLDERS = {"notebooks": "analysis/notebooks", "examples": "examples", "docs": "docs"}
 # These leave out the runs that an example has written next to its files.
 PATTERNS = {
@@ -21,7 +22,7 @@ PATTERNS = {
     "docs": ("*.md", "guides/*.md", "reference/*.md", "studies/*.md"),
 }
 LINK_TO_REPOSITORY = re.compile(r"\[([^\]]+)\]\((?:\.\./)+([^)]+)\)")
-RELATIVE_LINK = re.compile(r"!?\[([^\]]+)\]\(([\w./-]+)(?:#[^)]*)?\)")
+RELATIVE_LINK = re.compile(r"!?\[([^\]]+)\]\(([\w./-]+)(#[^)]*)?\)")
 
 
 def read_starter_files(name: str) -> dict[str, str]:
@@ -31,7 +32,8 @@ def read_starter_files(name: str) -> dict[str, str]:
     folder = ROOT / FOLDERS[name]
     files = sorted(file for pattern in PATTERNS[name] for file in folder.glob(pattern))
     if name == "docs":
-        return {file.relative_to(folder).as_posix(): _read_manual_page(file, files) for file in files}
+        pages = {file: file.relative_to(folder) for file in files} | {ROOT / CHANGELOG: Path(CHANGELOG)}
+        return {copy.as_posix(): _read_manual_page(page, pages) for page, copy in pages.items()}
     return {file.relative_to(folder).as_posix(): _read_for_copy(file) for file in files}
 
 
@@ -42,13 +44,15 @@ def write_bundle(folder: str) -> dict[str, str]:
     return {str(file): BUNDLE}
 
 
-def _read_manual_page(page: Path, pages: list[Path]) -> str:
-    """Keeps the links between `pages`. Other links, and images, become paths in the repository."""
+def _read_manual_page(page: Path, pages: dict[Path, Path]) -> str:
+    """Keeps the links between `pages`, each with the path of its copy. Other links become paths in the repository."""
 
     def replace_link(link: re.Match[str]) -> str:
         target = Path(os.path.normpath(page.parent / link[2]))
-        if target in pages or not re.search("[./]", link[2]):  # the second is code, such as `tools[name](argument)`
+        if not re.search("[./]", link[2]):  # code, such as `tools[name](argument)`
             return link[0]
+        if target in pages:
+            return f"[{link[1]}]({Path(os.path.relpath(pages[target], pages[page].parent)).as_posix()}{link[3] or ''})"
         return f"{link[1]} (`{Path(os.path.relpath(target, ROOT)).as_posix()}` in minrl's repository)"
 
     return RELATIVE_LINK.sub(replace_link, page.read_text(encoding="utf-8"))
