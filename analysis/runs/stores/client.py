@@ -21,7 +21,7 @@ from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.artifacts import list_local_artifacts, read_local_artifact
 from minrl.analysis.runs.stores.history import MetricHistory, build_history_from_rows, matches_any_glob
 from minrl.core import keys
-from minrl.core.addresses import describe_store_error, parse_sqlite_path
+from minrl.core.addresses import describe_store_error, make_sqlite_uri, parse_sqlite_path
 from minrl.trainer.records.content_hashes import hash_json
 from minrl.trainer.records.tracking.database import find_artifact_folder, has_current_schema, open_updated_copy
 from minrl.trainer.records.tracking.store import (
@@ -126,7 +126,7 @@ def _connect_for_reading(uri: str) -> MlflowClient:
         return MlflowClient(uri)
     file = file.resolve()
     if not has_current_schema(file):
-        file = _get_updated_copy(file, file.stat().st_mtime_ns)
+        return MlflowClient(make_sqlite_uri(_get_updated_copy(file, file.stat().st_mtime_ns)))
     return MlflowClient(f"sqlite+pysqlite:///{quote(file.as_uri())}?mode=ro&uri=true")
 
 

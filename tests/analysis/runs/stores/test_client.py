@@ -59,6 +59,16 @@ def test_the_client_cannot_write(empty_store: Store, tmp_path: Path) -> None:
         store.client.create_experiment("new")
 
 
+@pytest.mark.long
+def test_a_database_of_another_program_gets_no_tables(tmp_path: Path) -> None:
+    other = tmp_path / "other.db"
+    with closing(sqlite3.connect(other)) as database:
+        database.execute("CREATE TABLE notes (text TEXT)")
+    before = other.read_bytes()
+    assert open_store(make_sqlite_uri(other)).list_sweeps() == []
+    assert other.read_bytes() == before
+
+
 def test_only_ended_runs_have_a_stamp_and_a_new_point_changes_it(empty_store: Store) -> None:
     first = empty_store.trial("s", "grpo", 0, {keys.REWARD_MEAN: {1: 0.5}})
     empty_store.trial("s", "grpo", 1, {keys.REWARD_MEAN: {1: 0.5}})
