@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from pathlib import Path
 
 import nbformat
 import pytest
@@ -37,7 +38,8 @@ def test_the_manual_has_all_pages_and_no_broken_link(tmp_path, monkeypatch):
     assert "minrl init docs" in _add_manual_hint(message)
     pages = set(init("docs").rglob("*.md"))
     assert _add_manual_hint(message) == message
-    assert pages == {page.relative_to(ROOT) for page in (ROOT / "docs").rglob("*.md")}
+    assert pages == {page.relative_to(ROOT) for page in (ROOT / "docs").rglob("*.md")} | {Path("docs/CHANGELOG.md")}
+    assert "](CHANGELOG.md#upgrade-steps)" in Path("docs/upgrading.md").read_text()
     targets = [page.parent / link for page in pages for link in re.findall(r"\]\(([\w./-]+)[#)]", page.read_text())]
     assert targets
     assert [target for target in targets if not target.exists()] == []
