@@ -55,7 +55,7 @@ class StudyCase:
 
 CASES = {
     "short": StudyCase("minrl.trainer.tasks.asdiv:AsdivTask", 8, 16, 8, 16, 64, FORMAT_LESSON),
-    "long": StudyCase("benchmarks.peer.worked_asdiv:WorkedAsdiv", 4, 128, 3, 4, 8),
+    "long": StudyCase("benchmarks.peer.worked_asdiv:WorkedAsdiv", 2, 128, 4, 4, 8),
 }
 
 
