@@ -12,3 +12,7 @@ logging.getLogger("DeepSpeed").addFilter(lambda record: "Setting accelerator to 
 
 # Otherwise transformers downloads and runs kernels from the Hugging Face Hub, which no trial records.
 os.environ.setdefault("USE_HUB_KERNELS", "NO")
+
+# oneDNN and PyTorch each keep 1,024 compiled kernels. Most batches have new sizes, so these would fill 400 MB.
+os.environ.setdefault("ONEDNN_PRIMITIVE_CACHE_CAPACITY", "64")
+os.environ.setdefault("LRU_CACHE_CAPACITY", "64")

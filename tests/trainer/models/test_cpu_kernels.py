@@ -1,5 +1,8 @@
 """The replaced kernels give the products and gradients of PyTorch's own."""
 
+import subprocess
+import sys
+
 import pytest
 import torch
 
@@ -56,3 +59,22 @@ def test_onednn_gives_the_exact_products_and_gradients_of_whole_numbers(product,
 
     torch.testing.assert_close(compute(torch.float32), compute(torch.float64), rtol=0, atol=0)
     assert bool(calls) == uses_onednn
+
+
+MANY_SIZES = """
+import psutil, torch
+from minrl.trainer.models.cpu_kernels import multiply_by_weight, pack_weight
+
+weight, process = pack_weight(torch.ones(256, 256)), psutil.Process()
+for rows in range(1000, 0, -1):
+    multiply_by_weight(torch.ones(rows, 256), weight)
+    if rows == 900:
+        before = process.memory_info().rss
+print((process.memory_info().rss - before) // 2**20)
+"""
+
+
+@pytest.mark.long
+def test_products_of_many_sizes_do_not_fill_the_memory() -> None:
+    growth_mib = int(subprocess.run([sys.executable, "-c", MANY_SIZES], capture_output=True, check=True).stdout)
+    assert growth_mib < 50
