@@ -83,7 +83,7 @@ def run_parts(names: Sequence[str], args: argparse.Namespace) -> None:
     for name in names:
         outcome = _run_or_skip_part(name, args, trl_error)
         machine = detect_machine()
-        if PARTS[name].peer and TRL_PYTHON_VARIABLE not in os.environ:  # TRL has an environment of its own
+        if TRL_PYTHON_VARIABLE not in os.environ:  # TRL has an environment of its own
             machine.versions["trl"] = TRL_PIN.partition("==")[2]
         outcomes[name] = asdict(outcome) | {"measured_on": machine.told()}
         file.write_text(json.dumps(outcomes, indent=1) + "\n")
