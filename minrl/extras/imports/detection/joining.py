@@ -121,7 +121,8 @@ def _keep_one_attempt_per_run(all_pieces: Sequence[RunPiece], newest: bool, warn
             chosen += [_select_best_attempt(attempts, newest, warnings), *pieces[len(attempts) :]]
         else:
             chosen += pieces
-            if sum(piece.run.has_curves for piece in attempts) > 1:
+            logged = [metric for piece in attempts if piece.run.has_curves for metric in piece.run.metrics]
+            if len(logged) > len(set(logged)):  # pieces with different metrics are no copies
                 copied.append(_format_run_label(pieces[0]))
     if copied:
         warnings.append(f"logs that agree in every shared value count as one run: {join_truncated(copied, 4, '; ')}")
