@@ -26,3 +26,11 @@ def test_exported_runs_have_equal_differences(tmp_path: Path, form: str) -> None
     assert warnings == []
     theirs = Study([study.runs()])
     assert theirs.table("grpo").frame.equals(ours.table("grpo").frame)
+
+
+def test_two_files_with_the_same_run_count_once(tmp_path: Path) -> None:
+    for name in ("first.csv", "second.csv"):
+        (tmp_path / name).write_text("variant,seed,step,accuracy\ngrpo,0,1,0.1\ngrpo,0,2,0.2\ngrpo,0,3,0.4\n")
+    study, warnings = read(tmp_path)
+    assert len(study.runs().runs) == 1
+    assert any("count as one run: grpo, seed 0" in warning for warning in warnings), warnings
