@@ -13,17 +13,16 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import subprocess
 import sys
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from benchmarks.machine import detect_machine
+from benchmarks.machine import detect_machine_with_trl
 from benchmarks.page import write_page
 from benchmarks.parts import PartOutcome, PartState, run_benchmark_part
-from benchmarks.peer.environment import TRL_PIN, TRL_PYTHON_VARIABLE, ensure_trl_python
+from benchmarks.peer.environment import ensure_trl_python
 from benchmarks.peer.turns import ROOT
 from benchmarks.picture import write_benchmark_figure
 
@@ -82,10 +81,7 @@ def run_parts(names: Sequence[str], args: argparse.Namespace) -> None:
     trl_error = _check_trl_environment() if any(PARTS[name].peer for name in names) else ""
     for name in names:
         outcome = _run_or_skip_part(name, args, trl_error)
-        machine = detect_machine()
-        if TRL_PYTHON_VARIABLE not in os.environ:  # TRL has an environment of its own
-            machine.versions["trl"] = TRL_PIN.partition("==")[2]
-        outcomes[name] = asdict(outcome) | {"measured_on": machine.told()}
+        outcomes[name] = asdict(outcome) | {"measured_on": detect_machine_with_trl().told()}
         file.write_text(json.dumps(outcomes, indent=1) + "\n")
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import platform
 import re
 import subprocess
@@ -12,6 +13,7 @@ from datetime import UTC, datetime
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 
+from benchmarks.peer.environment import TRL_PIN, TRL_PYTHON_VARIABLE
 from benchmarks.peer.turns import ROOT
 from minrl.core.host import available_cores
 
@@ -52,6 +54,14 @@ def detect_machine(cuda: str | None = None) -> BenchmarkMachine:
     return BenchmarkMachine(
         hardware, platform.python_version(), versions, _read_git_commit(), datetime.now(UTC).date().isoformat()
     )
+
+
+def detect_machine_with_trl() -> BenchmarkMachine:
+    """`detect_machine`, with the version of TRL in its separate environment."""
+    machine = detect_machine()
+    if TRL_PYTHON_VARIABLE not in os.environ:
+        machine.versions["trl"] = TRL_PIN.partition("==")[2]
+    return machine
 
 
 def _find_package_version(package: str) -> str | None:

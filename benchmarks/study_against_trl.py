@@ -25,7 +25,7 @@ from statistics import fmean
 import yaml
 
 import minrl
-from benchmarks.machine import detect_machine
+from benchmarks.machine import detect_machine_with_trl
 from benchmarks.page import format_markdown_table
 from benchmarks.peer.environment import cache_dir, ensure_trl_python
 from benchmarks.peer.turns import build_subprocess_env
@@ -161,7 +161,7 @@ def main() -> None:
         finals = ", ".join(f"{run.final:.1%}" for run in runs)
         rows.append([side, f"{seconds:.0f}", f"{fmean(run.training for run in runs):.1%}", finals])
     print(format_markdown_table(["Program", "Seconds", "Training accuracy", "Final accuracy of each run"], rows))
-    print(f"\nTRL / minrl: {results['TRL'][0] / results['minrl'][0]:.2f}, on {detect_machine().told()}")
+    print(f"\nTRL / minrl: {results['TRL'][0] / results['minrl'][0]:.2f}, on {detect_machine_with_trl().told()}")
 
 
 if __name__ == "__main__":
