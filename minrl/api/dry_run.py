@@ -71,7 +71,7 @@ def print_sweep_plan(
         bases = describe_base_models(collect_base_model_configs(trials), sweep.bases_dir)
         for line in filter(None, (description, bases)):
             console.print(line, soft_wrap=True)
-    num_evaluated = sum(row.is_trained and sweep.has_to_run(row) for row in rows)
+    num_evaluated = sweep.num_to_evaluate
     num_done = sum(row.state in FINISHED_STATES for row in rows)
     num_reused = len(sweep.to_run) - len(to_run) - num_evaluated
     done = f"{num_done} done" + (f", {num_reused} done in other sweeps" if num_reused else "")

@@ -82,6 +82,11 @@ class PlannedSweep:
         finished = self.reused.keys() | self.archived.keys() | {row.trial_id for row in self.rows if row.is_trained}
         return [trial for trial in self.to_run if trial.identity.trial_id not in finished]
 
+    @property
+    def num_to_evaluate(self) -> int:
+        """How many of `to_run` are trained, and only lack a named evaluation."""
+        return sum(row.is_trained and self.has_to_run(row) for row in self.rows)
+
     def has_to_run(self, row: TrialRow) -> bool:
         if self.choices.only_evaluates:
             return bool(row.pending_evaluations)

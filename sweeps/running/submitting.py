@@ -102,7 +102,7 @@ def open_sweep_folder(
 
 def print_plan(sweep: PlannedSweep, options: RunOptions, console: Console) -> PlanSummary:
     num_done = sum(row.state in FINISHED_STATES for row in sweep.rows)
-    num_evaluated = sum(row.is_trained and sweep.has_to_run(row) for row in sweep.rows)
+    num_evaluated = sweep.num_to_evaluate
     evaluated = f", {num_evaluated} to evaluate" if num_evaluated else ""
     to_run = f"{len(sweep.to_run) - num_evaluated} to run{evaluated}"
     counts = f"{pluralize(len(sweep.trials), 'trial')}, {num_done} done before, {to_run}"
