@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from pathlib import Path
 from typing import Annotated
 
@@ -12,7 +11,6 @@ from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import with_option_groups
 from minrl.cli.options import RunsDir
 from minrl.cli.sources import LogImportOptions
-from minrl.core.commands import format_cli_command
 
 
 @with_option_groups
@@ -41,29 +39,6 @@ def import_command(
     All commands on results read the same sources without an import. An imported
     study opens faster, and no longer needs its files or the reading options.
     """
-    from minrl.api.sources import derive_study_name, read_external_sources
-    from minrl.core.terminal import open_console
-    from minrl.extras.imports.summary import build_last_step_table, describe_metric_renames
-    from minrl.extras.imports.writing import resolve_import_target, write_imported_study
+    from minrl.api.importing import import_and_report
 
-    options, notes = reading.to_read_options(), PrintedNotes()
-    title = name or derive_study_name(sources, options)
-    target = resolve_import_target(title, runs_dir, force or dry_run)
-    with notes.progress() as progress:
-        files = read_external_sources(sources, options, title, "import", progress)
-    if files.doubts:
-        notes.add_draft([files.study.runs()])
-    notes.add_paragraph(files.lines)
-    for line in (*files.warnings, *files.study.plan["imported"]["warnings"]):
-        notes.warn(line)
-    console = open_console()
-    console.print(build_last_step_table(files.study.cells))
-    for line in describe_metric_renames(files.study):
-        console.print(line, soft_wrap=True)
-    if dry_run:
-        console.print("Dry run: nothing was written.")
-        return
-    write_imported_study(files.study, target, force)
-    console.print(
-        f"Imported as {title}. Next: {format_cli_command(f'compare {shlex.quote(title)}', runs_dir)}", soft_wrap=True
-    )
+    import_and_report(sources, reading.to_read_options(), name, runs_dir, force, dry_run, PrintedNotes())

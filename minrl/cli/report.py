@@ -11,8 +11,7 @@ from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import with_option_groups
 from minrl.cli.options import LocationOptions, make_out_option
 from minrl.cli.result_options import MainResultOptions
-from minrl.cli.sources import FoldedImportOptions, SourcesArgument, find_and_report_sources
-from minrl.core.installation import require_full_install
+from minrl.cli.sources import FoldedImportOptions, SourcesArgument, build_runs_request
 
 
 @with_option_groups
@@ -35,38 +34,8 @@ def report_command(
 
     Several sources are pooled. The file opens without a network.
     """
-    from minrl.api.runs_request import report_import_warnings
-    from minrl.core.errors import ConfigError
-    from minrl.dashboards.documents.session import DashboardSession
-    from minrl.dashboards.report import choose_report_path, write_html_report
+    from minrl.api.reporting import write_report
 
-    if log:
-        require_full_install("minrl report --log")
-    runs_dir = location.runs_dir
-    tracking_uri = location.tracking_uri
     metrics = main_result.metric or ()
-    sources = find_and_report_sources("report", sweeps, reading.to_read_options(metrics), runs_dir, tracking_uri)
-    session = DashboardSession(
-        sources, runs_dir, tracking_uri, main_result.accept_differences, main_result.against, metrics
-    )
-    if log and len(session.live_sweep_names) < len(sweeps):
-        raise ConfigError("--log: archives and files have no run in MLflow; name sweeps alone, or leave --log out")
-    notes = PrintedNotes()
-    notes.add_draft(session.static_runs[: len(session.static_runs) - len(sources.others)])
-    report_import_warnings(session.static_runs, notes)
-    path = choose_report_path(session, out)
-    write_html_report(session, path)
-    typer.echo(str(path))
-    if log:
-        # Imported here, because importing MLflow takes seconds.
-        from minrl.trainer.records.tracking.parent import log_sweep_artifacts
-
-        for sweep in session.live_sweep_names:
-            log_sweep_artifacts(session.tracking_uri, sweep, [path], sweep_dir=runs_dir / sweep)
-            log_sweep_artifacts(
-                session.tracking_uri,
-                sweep,
-                sorted((runs_dir / sweep / "figures").glob("*.png")),
-                "figures",
-                runs_dir / sweep,
-            )
+    runs = build_runs_request("report", sweeps, location, reading.to_read_options(metrics))
+    write_report(runs, out, main_result.against, metrics, main_result.accept_differences, log, PrintedNotes())
