@@ -14,7 +14,9 @@ _OWN_NAME = re.compile(
 
 def ignore_in_git(runs_dir: Path) -> None:
     """Writes a .gitignore that covers the whole folder, if the folder exists and has none."""
-    with suppress(FileExistsError, FileNotFoundError), open(runs_dir / ".gitignore", "x", encoding="utf-8") as file:
+    if not runs_dir.is_dir():
+        return
+    with suppress(FileExistsError), open(runs_dir / ".gitignore", "x", encoding="utf-8") as file:
         file.write("# minrl wrote this file. Delete it to commit your runs.\n*\n")
 
 
