@@ -126,7 +126,8 @@ def write_hub_copies(folder: Path) -> None:
 
 def run_successfully(arguments: Sequence[str], folder: Path) -> None:
     done = run_minrl(arguments, folder, command_environment(folder))
-    has_found_problems = list(arguments) == ["doctor"] and done.returncode == 1  # the trials are not in MLflow
+    only_checks = arguments[0] == "doctor" and "--fix" not in arguments
+    has_found_problems = only_checks and done.returncode == 1  # the trials are not in MLflow
     assert done.returncode == 0 or has_found_problems, done.stdout + done.stderr
 
 
@@ -186,5 +187,5 @@ def test_an_example_runs(example: str, user_folder: Path, tmp_path: Path) -> Non
 def test_an_example_on_results_runs(
     example: str, trained_folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("uvicorn.run", lambda *_, **__: None)  # the dashboard would serve until Ctrl-C
+    monkeypatch.setattr("minrl.dashboards.serving.serve_with_token", lambda *_: None)  # it would serve until Ctrl-C
     run_example(example, trained_folder, tmp_path)

@@ -54,6 +54,7 @@ PRESETS = ("reinforce", "grpo", "ppo", "dpo", "dapo")  # some settings are valid
 ONLY_WITH = {
     "algorithm.positive_weight": ["algorithm.reward=weighted"],
     "algorithm.zero_variance_weight": ["algorithm.reward=pm1"],
+    "task.reward_weights": ["task.correct_from=1"],
 }
 # These need another machine, program, model or task. `test_measured.py` changes them in recorded runs. Runs with
 # `evaluation.tuning` are never compared.

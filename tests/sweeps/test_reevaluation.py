@@ -17,6 +17,7 @@ from minrl.trainer.records.plan import read_plan
 from minrl.trainer.records.reevaluation import read_final_metrics
 from minrl.trainer.records.tracking.store import connect_to_mlflow, search_runs_by_tags
 from tests.small_model import write_model
+from tests.sweeps.object_store import BUCKET, object_store
 from tests.trainer.trial.evaluated_again import read_scores
 
 GRPO = {"grpo": ["algorithm=grpo"]}
@@ -158,13 +159,17 @@ def test_a_sweep_without_submissions_is_evaluated_if_its_file_gives_the_same_tri
 @pytest.mark.long
 @pytest.mark.parametrize("command", ["sweep", "work"])
 def test_evaluations_run_under_ray_and_on_workers_with_object_storage(
-    minrl_process, write_spec, runs_dir, tmp_path, command
+    minrl_process, write_spec, runs_dir, tmp_path, monkeypatch, command
 ):
-    options = ("--offline", "--storage", (tmp_path / "bucket").as_uri())
-    for evaluations in (None, {"warm": ["evaluation.temperature=0.6"]}):
-        code, output = minrl_process(command, str(write_spec(variants=GRPO, evaluations=evaluations)), *options)
-        assert code == 0, output
-    assert list(tmp_path.glob("bucket/small/*/evaluations/warm/evaluation.json"))
+    monkeypatch.setenv("MINRL_SCRATCH", str(tmp_path / "scratch"))
+    with object_store() as store:
+        for name, value in store.surroundings.items():
+            monkeypatch.setenv(name, value)
+        for evaluations in (None, {"warm": ["evaluation.temperature=0.6"]}):
+            spec = write_spec(variants=GRPO, evaluations=evaluations)
+            code, output = minrl_process(command, str(spec), "--offline", "--storage", BUCKET)
+            assert code == 0, output
+        assert any(name.endswith("/evaluations/warm/evaluation.json") for name in store.names())
     assert [row.state for row in read_ledger(runs_dir / "small")] == ["done"]
 
 

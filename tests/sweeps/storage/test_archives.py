@@ -87,7 +87,7 @@ def test_only_trials_with_the_same_results_are_reused(run, write_spec, archive):
     for column, value in (("state", "interrupted"), ("code_hash", "0123456789abcdef")):
         write_archive(changed, [replace(runs, runs=runs.runs.assign(**{column: value}))])
         assert "1 to run, 0 done;" in run("sweep", spec, "--reuse", changed, "--dry-run"), column
-    assert "another version of the trainer" in run("sweep", spec, "--reuse", changed)
+    assert "trained by an unknown version of minrl" in run("sweep", spec, "--reuse", changed)
 
 
 def test_a_restored_trial_has_no_model(run, minrl, write_spec, archive):

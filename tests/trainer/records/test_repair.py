@@ -91,7 +91,14 @@ def test_rerun_after_corruption_gives_the_same_results(
         assert status is not None
         assert status.state is LifecycleState.done, name
         assert _numbers(record) == _numbers(whole), name
-        is_lost = ended == "done" and name.parts[0] in ("policy", "policies", "samples", "eval", "checkpoints")
+        is_lost = ended == "done" and name.parts[0] in (
+            "policy",
+            "policies",
+            "samples",
+            "groups",
+            "eval",
+            "checkpoints",
+        )
         if not is_lost:
             assert (record.path / WEIGHTS).read_bytes() == (whole.path / WEIGHTS).read_bytes(), name
             assert {*_files(whole.path)} <= {*_files(record.path)}, name

@@ -33,6 +33,7 @@ from tests.trainer.records.sample_rows import read_samples
 
 Compose = Callable[..., TrialConfig]
 AT_REST = ("optim.lr=0", "trainer.steps=2")
+SCORED_METRICS = ("rollout/entropy", "rollout/kl_k1", "rollout/kl_k3")
 LONGER = ("trainer.steps=5", "algorithm=grpo", "evaluation.every=3")  # a checkpoint after steps 2 and 4
 
 
@@ -107,6 +108,10 @@ def test_with_learning_rate_zero_every_preset_measures_the_same(
         for own, true in zip(found[1:], reinforce_at_rest[1:], strict=True):
             assert own[keys.GROUP_VARIED_REWARD] > true[keys.GROUP_VARIED_REWARD]
             own[keys.GROUP_VARIED_REWARD] = true[keys.GROUP_VARIED_REWARD]
+    for own, true in zip(found[1:], reinforce_at_rest[1:], strict=True):
+        for key in SCORED_METRICS:  # a method that scores all responses has other batches, and so other rounding
+            assert own[key] == pytest.approx(true[key], abs=2e-7)
+            own[key] = true[key]
     assert found == reinforce_at_rest
     assert len(reinforce_at_rest) == 3, "the evaluation before the first step, and two steps"
     assert all(keys.ROLLOUT_ENTROPY in metrics and keys.GROUP_MIXED in metrics for metrics in reinforce_at_rest[1:])

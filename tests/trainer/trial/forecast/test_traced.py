@@ -130,7 +130,9 @@ def thorough(*values):
 
 @pytest.mark.parametrize("settings", thorough("scale=paper_qwen_1_5b", "scale=paper_qwen_7b model.lora_rank=32"))
 def test_the_forecast_is_at_most_a_seventh_above_the_trace(settings):
-    traced, forecast = trace_and_forecast(compose(settings.split()), LONG_PROMPT, n=1)
+    """With the scale's own recomputation. Otherwise the forecast would be for the one that a trial chooses."""
+    config = compose([*settings.split(), "engine.fit_to_gpu=false"])
+    traced, forecast = trace_and_forecast(config, LONG_PROMPT, n=1)
     assert traced <= forecast <= 8 / 7 * traced
 
 
