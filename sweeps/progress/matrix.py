@@ -91,7 +91,7 @@ def render_status_matrix(rows: Sequence[TrialRow], width: int, max_lines: int | 
         table = _build_compact_table(visible, heading, results, seed_lines, cell_width, name_width)
         legend = _build_legend(rows)
     if any(results[label].startswith("(") for label in visible):
-        legend.append(f"({measure.format(0.123)}) newest point of the {CURVE_NAME}")
+        legend.append(f"in brackets: newest point of the {CURVE_NAME}")
     if len(visible) < len(by_label):
         legend.append(f"and {len(by_label) - len(visible)} more variants")
     if legend:
