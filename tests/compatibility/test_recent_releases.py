@@ -1,4 +1,4 @@
-"""Runs of 0.3.0 to 0.8.0: averaged weights, reward functions, `step.state`, a fork, study and baseline files, tools.
+"""Runs of 0.3.0 to 0.9.0: averaged weights, rewards, `step.state`, forks, study and baseline files, tools, evaluations.
 
 `expected/` in each sample has what its release printed. To keep the samples small, finished trials have no
 checkpoint, and only GRPO with seed 0 has its policy. The sweep's run in MLflow lacks its two HTML pages.
@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from minrl import open_study
 from minrl.analysis.runs.explanation import FILE, FOLDER, read_explanation
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import TrialState
@@ -26,6 +27,7 @@ from tests.compatibility.conftest import Stored
 from tests.in_process import own_modules, run_minrl
 
 THREE, FOUR, FIVE, SIX, SEVEN, EIGHT = "d4e887a0", "a9e210c5", "a1388d46", "d7dd3d69", "7bef72cc", "9f0d4606"
+NINE = "e13dc79d"
 COMPARISONS = {  # the file in expected/, and the arguments of `minrl compare`
     THREE: {
         **{
@@ -48,6 +50,10 @@ COMPARISONS = {  # the file in expected/, and the arguments of `minrl compare`
         "fin.until.json": "fin --against grpo --until 2",
     },
     EIGHT: {},  # it was evaluated again: see the test of that
+    NINE: {
+        **{f"{name}.compare.json": f"{name} --against grpo" for name in ("fin", "fin.zip")},
+        "fin.warm.json": "fin --against grpo --metric warm",
+    },
 }
 
 
@@ -56,7 +62,7 @@ def numbers(output: dict) -> dict:
     return {(each["of"], each["metric"]): [each[key] for key in keys] for each in output["comparisons"]}
 
 
-@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX, SEVEN], indirect=True)
+@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX, SEVEN, NINE], indirect=True)
 def test_comparisons_keep_their_numbers_and_exit_codes(stored: Stored) -> None:
     for file, arguments in COMPARISONS[stored.release].items():
         done = run_minrl(["compare", *shlex.split(arguments), "--json"], stored.folder, {"HOME": str(stored.folder)})
@@ -81,7 +87,7 @@ def test_a_replaced_evaluation_is_the_headline_again_and_the_newer_one_has_a_nam
             assert found[variant] == [pytest.approx(difference), pytest.approx(interval), *counts], (file, variant)
 
 
-@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX, SEVEN, EIGHT], indirect=True)
+@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE], indirect=True)
 def test_states_and_notes(stored: Stored) -> None:
     for file in (stored.folder / "expected").glob("*.status.json"):
         found = json.loads(stored.minrl("status", file.name.removesuffix(".status.json"), "--json"))
@@ -119,7 +125,7 @@ def test_finished_sweeps_are_found_done(submission, sweep: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("stored", "step"), [(THREE, 11), (FOUR, 10), (SIX, 8), (SEVEN, 8), (EIGHT, 8)], indirect=["stored"]
+    ("stored", "step"), [(THREE, 11), (FOUR, 10), (SIX, 8), (SEVEN, 8), (EIGHT, 8), (NINE, 10)], indirect=["stored"]
 )
 def test_an_interrupted_trial_resumes_with_its_state(submission, stored: Stored, step: int) -> None:
     submitted = submission("intr")
@@ -132,7 +138,7 @@ def test_an_interrupted_trial_resumes_with_its_state(submission, stored: Stored,
         assert record.metric_lines()[-1].metrics["method/calls"] == step + 1
 
 
-@pytest.mark.parametrize("stored", [FIVE, SIX, SEVEN, EIGHT], indirect=True)
+@pytest.mark.parametrize("stored", [FIVE, SIX, SEVEN, EIGHT, NINE], indirect=True)
 def test_multi_turn_trials_with_earlier_rules_are_reported(stored: Stored) -> None:
     assert ("upgrading.md" in stored.minrl("status", "fin")) == (stored.release == FIVE)
 
@@ -168,3 +174,19 @@ def test_a_sweep_keeps_the_trials_of_its_retraining(submission) -> None:
     third, second, first = read_submissions(submitted.sweep_dir)
     assert second.changes == "keep 4, accept counter.py"
     assert {trial.directory for trial in submitted.trials} == set(third.trials) != set(first.trials)
+
+
+@pytest.mark.parametrize("stored", [NINE], indirect=True)
+@pytest.mark.parametrize("source", ["fin", "fin.zip"])
+def test_earlier_looks_and_best_values_are_kept(stored: Stored, source: str) -> None:
+    printed = " ".join(stored.minrl("compare", source, "--against", "grpo").split())
+    assert "seeds were added after a verdict on 3 seeds" in printed
+    assert "1 for by_turn" in printed
+
+
+@pytest.mark.parametrize("stored", [NINE], indirect=True)
+@pytest.mark.parametrize("source", ["runs/fin", "fin.zip"])
+def test_training_responses_open(stored: Stored, source: str) -> None:
+    study = open_study(stored.folder / source, stored.folder / "runs")
+    responses = study.samples("grpo", seeds=[0], training=True, step="all")
+    assert responses.groupby("step").size().to_dict() == dict.fromkeys((1, 2, 3, 4), 4 * 4)
