@@ -226,15 +226,23 @@ class SyncedFolder:
 
     def _stat_local_files(self) -> dict[str, tuple[int, int]]:
         stats = {}
-        for path in self._folder.rglob("*"):
-            name = path.relative_to(self._folder).as_posix()
-            if not self._is_excluded(name) and path.is_file():
-                with suppress(FileNotFoundError):
-                    stats[name] = path.stat().st_mtime_ns, path.stat().st_size
+        for parent, folders, names in os.walk(self._folder, onerror=_raise_unless_removed):
+            folders[:] = [folder for folder in folders if not self._is_excluded(folder)]
+            for path in (Path(parent, name) for name in names):
+                name = path.relative_to(self._folder).as_posix()
+                if not self._is_excluded(name) and path.is_file():
+                    with suppress(FileNotFoundError):
+                        stats[name] = path.stat().st_mtime_ns, path.stat().st_size
         return stats
 
     def _is_excluded(self, name: str) -> bool:
         return any(part in self._excluded or part.startswith(".") for part in name.split("/"))
+
+
+def _raise_unless_removed(error: OSError) -> None:
+    """A trial removes old checkpoints while its folder is listed. An unreadable folder must not count as deleted."""
+    if not isinstance(error, FileNotFoundError):
+        raise error
 
 
 class BackgroundUploader:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import nullcontext
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -244,3 +246,22 @@ def test_an_address_that_cannot_be_written_to_is_rejected_in_a_line(in_store: Ob
     with in_store.temporary_marker() as address:
         assert address.startswith(f"{in_store.uri}/.minrl-seen")
     assert not ObjectStorage(BUCKET).list_objects(tmp_path.name)
+
+
+@pytest.mark.parametrize("is_removed", [True, False], ids=["removed", "unreadable"])
+def test_a_folder_that_cannot_be_listed_counts_as_deleted_only_if_it_is(tmp_path, monkeypatch, is_removed) -> None:
+    folder, storage = tmp_path / "trial", ObjectStorage(f"file://{tmp_path}/storage")
+    write(folder, checkpoints__step_1__state="old", checkpoints__step_2__state="new")
+    synced, scandir = SyncedFolder(storage, "trial", folder), os.scandir
+    synced.push()
+
+    def fail_at_step_1(path):
+        if str(path) == str(folder / "checkpoints" / "step_1"):
+            raise OSError(errno.ENOENT if is_removed else errno.EIO, "since its parent was listed")
+        return scandir(path)
+
+    with monkeypatch.context() as patch, nullcontext() if is_removed else pytest.raises(OSError, match="since its"):
+        patch.setattr(os, "scandir", fail_at_step_1)
+        synced.push()
+    kept = {"checkpoints/step_2/state"} if is_removed else {"checkpoints/step_1/state", "checkpoints/step_2/state"}
+    assert contents_there(storage, "trial", tmp_path / "copy").keys() == kept
