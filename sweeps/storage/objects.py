@@ -228,11 +228,11 @@ class SyncedFolder:
         stats = {}
         for parent, folders, names in os.walk(self._folder, onerror=_raise_unless_removed):
             folders[:] = [folder for folder in folders if not self._is_excluded(folder)]
-            for path in (Path(parent, name) for name in names):
-                name = path.relative_to(self._folder).as_posix()
-                if not self._is_excluded(name) and path.is_file():
-                    with suppress(FileNotFoundError):
-                        stats[name] = path.stat().st_mtime_ns, path.stat().st_size
+            files = [Path(parent, name) for name in names if not self._is_excluded(name)]
+            for file in filter(Path.is_file, files):
+                with suppress(FileNotFoundError):
+                    stat = file.stat()
+                    stats[file.relative_to(self._folder).as_posix()] = stat.st_mtime_ns, stat.st_size
         return stats
 
     def _is_excluded(self, name: str) -> bool:
