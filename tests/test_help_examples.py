@@ -187,5 +187,5 @@ def test_an_example_runs(example: str, user_folder: Path, tmp_path: Path) -> Non
 def test_an_example_on_results_runs(
     example: str, trained_folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("minrl.dashboards.serving.serve_with_token", lambda *_: None)  # it would serve until Ctrl-C
+    monkeypatch.setattr("minrl.api.dashboard.serve_with_token", lambda *_: None)  # it would serve until Ctrl-C
     run_example(example, trained_folder, tmp_path)

@@ -1,9 +1,10 @@
-"""Finds the page that `minrl ui` opens. A local store first gets what it lacks of the sweep or archive."""
+"""`minrl ui`: opens a sweep in MLflow. A local store first gets what it lacks of the sweep or archive."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from rich.console import Console
@@ -11,9 +12,13 @@ from rich.console import Console
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.analysis.runs.source import parse_archive_source, resolve_sweep_name
 from minrl.api.mlflow_pages import write_mlflow_pages
-from minrl.core.addresses import format_store_error, parse_sqlite_path, redact_credentials
+from minrl.core.addresses import default_tracking_uri, format_store_error, parse_sqlite_path, redact_credentials
 from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.terminal import open_console
+from minrl.dashboards.mlflow_app import make_mlflow_app
+from minrl.dashboards.mlflow_start import START_PATH, add_start_page
+from minrl.dashboards.serving import listen_on_free_port, serve_with_token
 from minrl.sweeps.planning.ledger import find_newest_sweep, list_sweep_names, list_trial_folders
 from minrl.sweeps.running.locks import is_sweep_running
 from minrl.sweeps.running.mlflow_archive import find_archive_page, send_archive_to_mlflow
@@ -23,6 +28,26 @@ from minrl.trainer.records.plan import read_intact_plan, read_sweep_id
 from minrl.trainer.records.tracking.parent import update_moved_run_pages
 from minrl.trainer.records.tracking.store import explain_store_errors, prepare_mlflow_store, store_error_types
 from minrl.trainer.records.tracking.view import RUNS_PER_PAGE, SweepPage, list_planned_cells, prepare_sweep_page
+
+DEFAULT_PORT = 5000
+
+
+def show_in_mlflow(source: str | None, runs_dir: Path, tracking_uri: str | None, port: int | None) -> None:
+    """Prints the sweep's address. A store that is no server itself is served until Ctrl-C."""
+    console = open_console()
+    print_line = partial(console.print, soft_wrap=True)  # so that addresses can be copied from a narrow terminal
+    uri = tracking_uri or default_tracking_uri(runs_dir)
+    if uri.startswith(("http://", "https://")):
+        print_line(f"The store is a server with its own pages: {find_server_address(uri, source, runs_dir, console)}")
+        return
+
+    def announce(address: str) -> None:
+        print_line(f"MLflow's pages: {address}")
+        print_line(f"They show {redact_credentials(uri)} until Ctrl-C.")
+
+    with listen_on_free_port(port, DEFAULT_PORT) as listener:
+        find_page = open_in_local_store(uri, source, runs_dir, console)
+        serve_with_token(add_start_page(make_mlflow_app(uri), find_page), listener, announce, START_PATH)
 
 
 def find_server_address(uri: str, source: str | None, runs_dir: Path, console: Console) -> str:

@@ -8,7 +8,6 @@ from typing import Annotated
 import typer
 
 from minrl.cli.help import PlainHelpCommand, make_typer_app
-from minrl.core.errors import ConfigError
 
 data_app = make_typer_app()
 
@@ -98,42 +97,12 @@ def prepare_command(
     questions with two answers, questions of the --exclude sets, and prompts that
     are too long. manifest.json counts them. Prepare held-out sets first.
     """
-    from minrl.core.files import parse_user_path
-    from minrl.core.terminal import open_console
-    from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps, load_spec
-    from minrl.trainer.data.cleaning.counts import MAX_LOST_SHARE
+    from minrl.api.datasets import prepare_named_data
+    from minrl.sweeps.planning.data import DataOptions
     from minrl.trainer.data.columns import parse_column_options
-    from minrl.trainer.data.prepare.display import prepare_with_progress
-    from minrl.trainer.data.prepare.prepare import PrepareRequest
-    from minrl.trainer.data.prepare.published_datasets import NO_CUSTOM_COLUMNS, CustomColumns, get_dataset_spec
+    from minrl.trainer.data.prepare.published_datasets import CustomColumns
 
     settings = parse_column_options(question, answer, choices, answer_format).with_question_file(question_file)
     custom_columns = CustomColumns(tuple(question_column or ()), answer_column, answer_pattern, expects, settings)
-    if name.endswith((".yaml", ".yml")) or name in list_built_in_sweeps():
-        from minrl.sweeps.planning.data import DataOptions, prepare_sweep_datasets
-
-        if out or split or exclude or custom_columns != NO_CUSTOM_COLUMNS:
-            raise ConfigError(
-                f"the task of {name} states its folders, splits and exclusions: leave out --out, --split, --exclude "
-                "and the options for columns, or prepare one set by its name"
-            )
-        options = DataOptions(source or (), replace, processes, test_all, allow_loss, tokenizer, max_prompt_tokens)
-        prepare_sweep_datasets(load_spec(find_sweep_file(name)), options, open_console())
-        return
-    dataset = get_dataset_spec(name, custom_columns)
-    if not source or out is None:
-        raise ConfigError(f"one set needs --source and --out, as in --source {dataset.hub} --out data/{name}")
-    request = PrepareRequest(
-        name=name,
-        source=source[-1],
-        out=parse_user_path(out, "--out"),
-        split=split,
-        exclude=[parse_user_path(folder, "--exclude") for folder in exclude or []],
-        tokenizer=tokenizer,
-        max_prompt_tokens=max_prompt_tokens,
-        processes=processes,
-        allow_loss=MAX_LOST_SHARE if allow_loss is None else allow_loss,
-        own=custom_columns,
-        test_all=test_all,
-    )
-    prepare_with_progress(request, open_console())
+    options = DataOptions(source or (), replace, processes, test_all, allow_loss, tokenizer, max_prompt_tokens)
+    prepare_named_data(name, options, out, split, exclude or (), custom_columns)

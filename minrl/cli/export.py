@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -10,9 +9,7 @@ import typer
 from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import with_option_groups
 from minrl.cli.options import LocationOptions
-from minrl.cli.sources import FoldedImportOptions, find_and_report_sources
-from minrl.core.errors import ConfigError
-from minrl.core.files import parse_user_path
+from minrl.cli.sources import FoldedImportOptions, build_runs_request
 
 
 @with_option_groups
@@ -48,25 +45,9 @@ def export_command(
     Commands accept the archive in place of a sweep. It has the settings and
     metrics of all trials as Parquet, package versions, commits and checksums.
     """
-    from minrl.analysis.runs import ALL_KEYS
-    from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
-    from minrl.api.runs_request import describe_incomplete_sweeps, read_runs
-    from minrl.api.study import Study, check_archive_path
+    from minrl.api.exporting import export_and_report
 
     *sources, archive_name = given
-    target = parse_user_path(archive_name, "FILE")
-    if target.suffix != ARCHIVE_SUFFIX or not sources:
-        example = " ".join([*given, f"{Path(given[0]).stem}{ARCHIVE_SUFFIX}"])
-        raise ConfigError(f"the archive to write is named last: minrl export {example}")
-    check_archive_path(target, force)  # before the runs are read
     patterns = None if keys is None else [pattern.strip() for pattern in keys.split(",") if pattern.strip()]
-    resolved_sources = find_and_report_sources(
-        "export", sources, reading.to_read_options(), location.runs_dir, location.tracking_uri
-    )
-    sweeps = read_runs(resolved_sources, ALL_KEYS, PrintedNotes(), environments=True)
-    manifest = Study(sweeps).export(target, keys=patterns, samples=samples, force=force, logs=logs, code=code)
-    for line in describe_incomplete_sweeps(sweeps):
-        typer.echo(line)
-    for entry in manifest["sweeps"]:
-        typer.echo(f"{entry['name']}: {entry['trials']} trials, {entry['points']:,} points")
-    typer.echo(f"{target} ({target.stat().st_size / 1e6:.2f} MB)")
+    runs = build_runs_request("export", sources, location, reading.to_read_options())
+    export_and_report(runs, archive_name, patterns, PrintedNotes(), samples=samples, logs=logs, code=code, force=force)

@@ -4,19 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from minrl.cli.help import LOGS_HEADING, LOGS_HELP_FLAG, print_help
-from minrl.cli.notes import PrintedNotes
 from minrl.cli.option_groups import options_to_kwargs
 from minrl.cli.options import LocationOptions
 
 if TYPE_CHECKING:
     from minrl.analysis.runs.read_options import ReadOptions
-    from minrl.analysis.runs.resolved_sources import ResolvedSources
     from minrl.api.runs_request import RunsRequest
 
 SOURCES_HELP = (
@@ -103,20 +100,3 @@ def build_runs_request(
     from minrl.api.runs_request import RunsRequest
 
     return RunsRequest(command, names, location.runs_dir, location.tracking_uri, options)
-
-
-def find_and_report_sources(
-    command: str,
-    names: Sequence[str],
-    options: ReadOptions,
-    runs_dir: Path,
-    tracking_uri: str | None,
-    announces_draft: bool = True,
-) -> ResolvedSources:
-    """Finds the sources and prints how the files were read, for commands that read the runs themselves."""
-    from minrl.api.runs_request import RunsRequest, report_how_files_were_read
-
-    notes = PrintedNotes()
-    sources = RunsRequest(command, names, runs_dir, tracking_uri, options).find(notes)
-    report_how_files_were_read(sources, notes, announces_draft)
-    return sources

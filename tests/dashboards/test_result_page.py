@@ -16,7 +16,7 @@ import pytest
 from minrl import open_study
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.api.opening import BUILT_IN_ARCHIVE
-from minrl.cli.sources import find_and_report_sources
+from minrl.api.sources import resolve_sources
 from minrl.dashboards.documents.session import DashboardSession
 from tests.dashboards.browsing import look_at, opened, until
 from tests.written_sweep import write_sweep
@@ -36,7 +36,7 @@ BENCHMARKS = ("aime24", "amc23", "math500", "minerva_math", "olympiadbench", "gs
 def imported(folder: Path, lines: list[str]) -> DashboardSession:
     file = folder / "scores.csv"
     file.write_text("\n".join(lines))
-    return DashboardSession(find_and_report_sources("report", [str(file)], ReadOptions(), folder, None), folder)
+    return DashboardSession(resolve_sources([str(file)], folder, None, ReadOptions(), "report"), folder)
 
 
 def fits(page: Page) -> bool:
@@ -164,7 +164,7 @@ def test_copied_code_prints_the_numbers_of_its_chart(tmp_path, browser, serve, m
     ]
     with opened(browser, permissions=["clipboard-read", "clipboard-write"]) as page:
         for names, options, view in cases:
-            shown = DashboardSession(find_and_report_sources("dashboard", names, options, runs, None), runs)
+            shown = DashboardSession(resolve_sources(names, runs, None, options, "dashboard"), runs)
             with serve(shown) as address:
                 assert look_at(page, address, view) is None
                 figure = (

@@ -21,7 +21,7 @@ from mlflow.exceptions import MlflowException
 from typer.testing import CliRunner
 
 from minrl.analysis.figures.style import assign_series_styles
-from minrl.cli.dashboard import _find_default_sweep
+from minrl.api.dashboard import find_default_sweep
 from minrl.cli.ui import ui_command
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
@@ -188,8 +188,8 @@ def test_ui_prints_the_address_of_a_remote_store() -> None:
 
 def test_trials_of_minrl_train_are_shown_if_there_is_no_sweep(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="no sweep in"):
-        _find_default_sweep(tmp_path)
+        find_default_sweep(tmp_path)
     (tmp_path / "single").mkdir()
-    assert _find_default_sweep(tmp_path) == "single"
+    assert find_default_sweep(tmp_path) == "single"
     write_plan(tmp_path / "later", {"trials": []})
-    assert _find_default_sweep(tmp_path) == "later"
+    assert find_default_sweep(tmp_path) == "later"
