@@ -11,6 +11,8 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
+from tools import oldest_versions
+
 ROOT = Path(__file__).parents[1]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 REQUIRED = [*map(Requirement, PROJECT["dependencies"])]
@@ -78,3 +80,12 @@ def test_all_installations_have_one_version_of_mlflow():
     [requirement] = [each for each in REQUIRED if each.name == "mlflow"]
     for file in ("constraints.txt", "constraints-gpu.txt"):
         assert str(requirement.specifier) == f"=={pins((ROOT / file).read_text())['mlflow']}"
+
+
+def test_the_oldest_versions_are_the_lower_limits_or_the_only_version(capsys):
+    oldest_versions.main()
+    oldest = pins(capsys.readouterr().out)
+    limits = {canonicalize_name(each.name): each.specifier for each in REQUIRED}
+    assert {"ray", "pandas", "mlflow-skinny"} <= oldest.keys()
+    for name, version in oldest.items():
+        assert {f">={version}", f"=={version}"} & set(map(str, limits[name])), name

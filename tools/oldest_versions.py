@@ -11,7 +11,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
 FOR_SWEEPS = ("ray", "sqlalchemy")
-LOWER_LIMIT = re.compile(r"(?P<name>[\w-]+)(\[.*\])?>=(?P<version>[\d.]+)")
+LOWER_LIMIT = re.compile(r"(?P<name>[\w-]+)(\[.*\])?[>=]=(?P<version>[\d.]+)")
 
 
 def main() -> None:
