@@ -409,12 +409,13 @@ def check_tracking_uri(uri: str) -> None:
 def _is_valid_database_url(uri: str) -> bool:
     """Whether SQLAlchemy can parse the address.
 
-    It raises ValueError for a password with a plain colon or @, because it takes a part of the password for the port.
+    It takes a part of a password with a plain colon or @ for the port, and quotes that in its error. Before
+    SQLAlchemy 2.1.11, this is a ValueError.
     """
     import sqlalchemy
 
     try:
         sqlalchemy.make_url(uri)
-    except ValueError:
+    except (ValueError, sqlalchemy.exc.ArgumentError):
         return False
     return True

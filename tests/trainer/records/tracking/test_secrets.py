@@ -28,6 +28,7 @@ ADDRESSES = [
     "http://me:topsecret@no such host",
     "postgresql://me:topsecret@127.0.0.1:9/db?password=topsecret",
     "postgresql://me:1:topsecret@127.0.0.1:topsecret/db",
+    "postgresql+no-driver://me:topsecret@127.0.0.1:9/db",
     "sqlite:////proc/none/mlflow.db?token=topsecret",
     "file://me:topsecret@host/mlruns",
     "ftp://me:topsecret@host/x",
