@@ -95,4 +95,4 @@ def test_only_a_terminal_splits_words_to_fit(is_terminal: bool, num_lines: int) 
     console = open_console(file=file, width=20, force_terminal=is_terminal, color_system=None)
     console.print(TextTable(["variant", "state"], [["top20_entropy", "interrupted"]]))
     assert len(file.getvalue().splitlines()) == num_lines
-    assert ("top20_entropy  interrupted" in file.getvalue()) != is_terminal
+    assert (file.getvalue().splitlines()[1].split() == ["top20_entropy", "interrupted"]) != is_terminal

@@ -46,7 +46,8 @@ def test_each_axis_value_gets_an_untrained_run(planted: Planted) -> None:
     assert list(added["point"]) == ["base, n=8"] * 3
     assert extended.points == (*runs.points, "base, n=8")
     assert not extended.metrics["run_id"].astype(str).duplicated().all()
-    values = extended.metrics[extended.metrics["run_id"].isin(added["run_id"])].groupby(["run_id", "key"])["value"]
+    of_added = extended.metrics[extended.metrics["run_id"].isin(added["run_id"])]
+    values = of_added.groupby(["run_id", "key"], observed=True)["value"]
     assert values.nunique().eq(1).all()
     assert has_untrained(extended)
 
