@@ -61,7 +61,8 @@ OUTAGE_ADVICE = "start it, choose another with --tracking-uri, or run trials wit
 URI_ADVICE = "use sqlite:///<file>, http(s)://<host>:<port> or postgresql://<user>@<host>/<database>"
 
 _SERVICE_NAMES = ("databricks", "databricks-uc")  # MLflow reads these words as addresses, and all others as folders
-_SILENCED_LOGGERS = ("mlflow", "alembic", "urllib3")
+# The pool logs a traceback for a Ctrl-C that arrives while it closes a connection, and then raises it again.
+_SILENCED_LOGGERS = ("mlflow", "alembic", "urllib3", "sqlalchemy.pool")
 _ENVIRONMENT = {
     "MLFLOW_DISABLE_TELEMETRY": "true",
     "MLFLOW_ENABLE_ASYNC_LOGGING": "false",  # a background queue would hide failed deliveries
@@ -119,6 +120,10 @@ def import_mlflow(uri: str) -> None:
 
     if uri_scheme(uri) in DATABASE_SCHEMES:
         import mlflow.store.tracking.sqlalchemy_store  # noqa: F401
+    _silence_library_logs()
+
+
+def _silence_library_logs() -> None:
     for name in _SILENCED_LOGGERS:
         logging.getLogger(name).setLevel(logging.CRITICAL)
 
@@ -160,6 +165,7 @@ def check_store_reachable(uri: str) -> None:
 def _connect_to_database(uri: str) -> Iterator[Connection]:
     import sqlalchemy
 
+    _silence_library_logs()
     timeout = {"timeout" if parse_sqlite_path(uri) else "connect_timeout": PROBE_TIMEOUT_S}
     engine = sqlalchemy.create_engine(uri, connect_args=timeout)
     try:

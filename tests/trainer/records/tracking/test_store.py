@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import logging
+
 import pytest
+from sqlalchemy.engine.default import DefaultDialect
 
 from minrl.core import keys
 from minrl.trainer.records.tracking import store
@@ -25,3 +28,20 @@ def test_runs_are_read_in_pages(store_uri: str, monkeypatch: pytest.MonkeyPatch)
     found = store.search_runs_by_tags(client, experiment, {keys.TAG_SWEEP: "demo"})
     assert [run.info.run_id for run in found] == [run.info.run_id for run in reversed(made)]
     assert sizes == [2, 2, 1]
+
+
+def list_experiments(uri):
+    store.connect_to_mlflow(uri).search_experiments()
+
+
+@pytest.mark.parametrize("use_store", [store.check_store_reachable, list_experiments])
+def test_an_interrupt_while_a_connection_closes_logs_no_traceback(use_store, store_uri, monkeypatch, caplog):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    list_experiments(store_uri)
+    caplog.set_level(logging.NOTSET, "sqlalchemy.pool")  # as in a new process
+    monkeypatch.setattr(DefaultDialect, "do_close", interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        use_store(store_uri)
+    assert [record for record in caplog.records if record.exc_info] == []
