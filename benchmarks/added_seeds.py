@@ -3,8 +3,6 @@
 python -m benchmarks.added_seeds
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

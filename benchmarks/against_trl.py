@@ -12,8 +12,6 @@ These cases use float32. `middle` and `smollm2` also run in bfloat16 if the proc
 TRL comes from `benchmarks.peer.environment`.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

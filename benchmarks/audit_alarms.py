@@ -5,8 +5,6 @@
 It also compares TRL's gradients with those of minrl's trainer under the settings that the audit prints.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

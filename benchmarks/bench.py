@@ -9,8 +9,6 @@ creates TRL's environment, which takes some minutes. The benchmarks use at most 
 anything else.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

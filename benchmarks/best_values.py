@@ -6,8 +6,6 @@ A run's score is its method's curve at its value, plus Gaussian noise with a sta
 equal methods have the same highest point. The test is minrl's: `estimate_mean`, checked with `estimate_choice_bias`.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 from dataclasses import replace

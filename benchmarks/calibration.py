@@ -10,8 +10,6 @@ A design is a number of base models with a number of seeds on each. The effect o
 How much, compared with the spread of runs on one base model, is taken from the built-in runs (`INTERACTION`).
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

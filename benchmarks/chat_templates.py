@@ -6,8 +6,6 @@ Each template gets SmolLM2's vocabulary and its own special tokens. So the test 
 tokenizer of its model.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

@@ -3,8 +3,6 @@
 The first trial is sent as usual. The others get similar rows in the database, and links to their files.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

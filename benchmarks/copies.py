@@ -4,8 +4,6 @@ The numbers come from the built-in results (`recipe.zip`). A trial has the files
 samples, and a final one.
 """
 
-from __future__ import annotations
-
 import random
 import tempfile
 import time

@@ -7,8 +7,6 @@
 `cache` plays 20 turns with vLLM and a tiny model, with and without the prefix cache.
 """
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 Each cell has the percentage of studies with the sign test for equal differences, then with minrl's rule.
 """
 
-from __future__ import annotations
-
 from itertools import product
 
 import numpy as np

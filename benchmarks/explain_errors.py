@@ -3,8 +3,6 @@
 python -m benchmarks.explain_errors SWEEP --runs-dir runs        # needs a trial of the baseline on a toy model
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 from dataclasses import replace

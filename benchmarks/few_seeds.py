@@ -6,8 +6,6 @@ Each study goes through the functions that the command calls after it has read t
 of one baseline run.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 from collections.abc import Callable, Iterator, Mapping
@@ -74,7 +72,8 @@ def _draw_real_residuals(rng: np.random.Generator, n: int) -> Array:
 
 def _draw_with_collapses(rng: np.random.Generator, n: int) -> Array:
     """Draws [n] scores, of which one in ten collapses. They are shifted so that their expected value is 0."""
-    return rng.standard_normal(n) - COLLAPSE * ((rng.random(n) < 0.1) - 0.1)
+    scores: Array = rng.standard_normal(n) - COLLAPSE * ((rng.random(n) < 0.1) - 0.1)
+    return scores
 
 
 DISTRIBUTIONS: Mapping[str, tuple[ScoreSampler, ScoreSampler]] = {  # of the new variant, and of the baseline

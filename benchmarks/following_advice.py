@@ -5,8 +5,6 @@
 Prints a table in Markdown. Advice and verdicts come from the functions that the command uses.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 from itertools import product

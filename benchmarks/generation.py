@@ -8,8 +8,6 @@ are random. With --fixed, which `make bench` sets, responses never end early. Pr
 vLLM computes in another one, so only its wall time is valid. vLLM is skipped if it is not installed.
 """
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 import time

@@ -6,8 +6,6 @@ Both sides use the formulas of `minrl sweep --dry-run`, and nothing runs on a GP
 results and what they assume.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 from dataclasses import replace

@@ -7,8 +7,6 @@ python -m benchmarks.gradient_errors model.path=HuggingFaceTB/SmolLM2-135M-Instr
 It exits with 1 if the rehearsal would reject a batch.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

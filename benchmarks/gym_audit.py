@@ -11,8 +11,6 @@ shown.
 `EXCEPTIONS` lists datasets that these numbers cannot decide about.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

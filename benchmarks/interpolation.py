@@ -3,8 +3,6 @@
 python -m benchmarks.interpolation
 """
 
-from __future__ import annotations
-
 import argparse
 
 import numpy as np

@@ -7,8 +7,6 @@ Math-Verify is used as in most recipes: its `parse` for the reference and for th
 with default settings. An error is a right answer that is rejected, or a wrong one that is rewarded.
 """
 
-from __future__ import annotations
-
 import csv
 import logging
 import sys

@@ -1,7 +1,5 @@
 """Describes where a benchmark ran: hardware, package versions and commit."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform

@@ -10,8 +10,6 @@ logits of a chunk, plus the head's gradient and the one that is added to it. Wit
 a vocabulary of 1,000 with the large one, using chunks of one size.
 """
 
-from __future__ import annotations
-
 import argparse
 import multiprocessing
 import time

@@ -3,8 +3,6 @@
 python -m benchmarks.origin_record REPOSITORY
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

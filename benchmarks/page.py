@@ -1,7 +1,5 @@
 """Writes the measured part of docs/studies/benchmarks.md from `make bench`. Text outside its marks is kept."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

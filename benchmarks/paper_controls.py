@@ -4,8 +4,6 @@ python -m benchmarks.paper_controls
 python -m benchmarks.paper_controls --rivals    # how often the four statements get a "yes" for the wrong reason
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

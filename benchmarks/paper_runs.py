@@ -10,8 +10,6 @@ study has the paper's effects. Where the paper has no curve, the simulation fill
 - The control with shuffled rewards stays at the accuracy of the base model.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import cache
@@ -261,7 +259,7 @@ def _draw_metrics(
 
     sizes = np.array([SET_SIZES[name] for name in config.task.params["eval"]])
     final_responses = evaluation.final_k * len(sizes) ** 2 / (1 / sizes).sum()  # each set has the same weight
-    curve_responses = evaluation.k * min(evaluation.problems, sizes.sum())
+    curve_responses = evaluation.k * min(evaluation.problems, int(sizes.sum()))
     scored_problems = count_scored_problems(rollout.score_problems, rollout.prompts_per_step)
     scored_tokens = scored_problems * rollout.n * RESPONSE_TOKENS
     training = sample_accuracy(

@@ -1,7 +1,5 @@
 """Runs the parts of a benchmark one by one, each in a process with a time limit, so that a failure affects only one."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

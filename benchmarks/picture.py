@@ -1,7 +1,5 @@
 """Draws the figure of `make bench`: the time of a step compared with TRL's, and its phases."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from dataclasses import asdict

@@ -7,8 +7,6 @@ functions of the command choose how many responses to draw. Then they test at al
 second row tests at each look before and after a more precise evaluation, which the command must not do.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections import Counter
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 python -m benchmarks.printed_power
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import product
 

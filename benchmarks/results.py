@@ -4,8 +4,6 @@ A row contains the part that measured it, the work (`case`), the program (`side`
 round. Repeated values are summarised by their median, lowest and highest value.
 """
 
-from __future__ import annotations
-
 import csv
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, fields

@@ -7,8 +7,6 @@ all TCP connections of a process, as Linux counts them. The memory is sampled ev
 mapped files, which the system can drop at any time. The script also runs in a checkout of an earlier commit.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import re

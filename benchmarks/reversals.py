@@ -1,7 +1,5 @@
 """How often minrl reports a sign change along an axis, in simulated studies: `python -m benchmarks.reversals`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

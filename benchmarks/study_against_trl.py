@@ -8,8 +8,6 @@ Both evaluate the same problems, and save their weights. The wall time includes 
 for short answers, it has learned their format before. TRL comes from `benchmarks.peer.environment`.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -3,8 +3,6 @@
 python -m benchmarks.sweep_overhead [tune] [scaling]
 """
 
-from __future__ import annotations
-
 import os
 import resource
 import subprocess

@@ -7,8 +7,6 @@ a turn has 3 to 65 tokens, and a quarter of the turns end their episode. Both ca
 TRL comes from `benchmarks.peer.environment`.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -5,8 +5,6 @@
 Unlike `benchmarks.few_seeds`, each study also goes through the conditions and the rule for collapses.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Mapping, Sequence
 

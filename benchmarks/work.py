@@ -7,8 +7,6 @@ shorter responses. benchmarks/studies/work.md has the needed work and the result
 layers. torch counts them in the engine, on every rank. For the sampler they follow from the sampled tokens.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import random

@@ -1,7 +1,5 @@
 """MLflow's own server as an application in this process, so that it opens no port of its own."""
 
-from __future__ import annotations
-
 import os
 import warnings
 

@@ -5,8 +5,6 @@ also holds the colours of groups, MLflow's mode, and whether the assistant has o
 these entries, so tests check them in a browser. Its own pages stay unchanged.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from html import escape

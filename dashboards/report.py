@@ -1,7 +1,5 @@
 """Writes the dashboard to one HTML file, with the page's modules, Plotly, and all documents that it may request."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import json

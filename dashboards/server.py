@@ -3,8 +3,6 @@
 Starlette, anyio and uvicorn are installed with MLflow. A page in the background sends no requests.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Runs the servers of `minrl dashboard` and `minrl ui`: on this machine only, and behind the user's token."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Rejects requests without the user's token. As in Jupyter, it comes in the address, in a header or as a cookie."""
 
-from __future__ import annotations
-
 import hmac
 import logging
 import os

@@ -19,6 +19,7 @@ class Metadata(MetadataHookInterface):
     def update(self, metadata: dict[str, Any]) -> None:
         project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
         metadata.update({field: project[field] for field in metadata["dynamic"]})
+        metadata["classifiers"].append("Programming Language :: Python :: 3.15")
         others = {Requirement(each).name: each for each in project["dependencies"]}
         metadata["dependencies"] = [others.pop(name) for name in self.config["keep"]]
         metadata["optional-dependencies"]["full"] = list(others.values())

@@ -9,8 +9,6 @@ queue, and have the same end (`running.workers.worker`). On Slurm, the login nod
 (`slurm.submitting`), and its jobs are the runners.
 """
 
-from __future__ import annotations
-
 from contextlib import ExitStack, nullcontext
 from functools import partial
 

@@ -1,7 +1,5 @@
 """`minrl` in a process of its own, which begins with everything imported: hundreds of them would import for an hour."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

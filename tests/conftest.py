@@ -1,7 +1,5 @@
 """Shared by all tests: the command line as a user calls it, a store that is ready."""
 
-from __future__ import annotations
-
 import gc
 import importlib
 import json
@@ -93,7 +91,7 @@ Minrl = Callable[..., subprocess.CompletedProcess[str]]
 
 
 @pytest.fixture(autouse=True, scope="session")
-def without_cached_checks() -> Generator[None, None, None]:
+def without_cached_checks() -> Generator[None]:
     """Tests in this process patch what the checks call, which the cache cannot know. Their subprocesses do use it."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(importlib.import_module("minrl.trainer.config.check_cache"), "find_results_folder", lambda: None)

@@ -1,7 +1,5 @@
 """The name that a new trial gets, and the key of its base model."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from minrl.trainer.records.recipes import build_recipe, diff_settings

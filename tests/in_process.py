@@ -4,8 +4,6 @@ What a command changes in the process is put back, so that tests do not see each
 processes and imports at the start need a real one: `tests.command`.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import signal

@@ -1,7 +1,5 @@
 """An nvidia-smi that lists GPUs which do not exist."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 Every address is routed to loopback, where the packets are read. So no packet leaves, and every process is covered.
 """
 
-from __future__ import annotations
-
 import ctypes
 import ipaddress
 import os

@@ -1,7 +1,5 @@
 """Ports of servers that a test starts."""
 
-from __future__ import annotations
-
 import random
 import socket
 import time

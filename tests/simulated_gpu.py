@@ -5,8 +5,6 @@ replaces NCCL. CUDA's kernels, graphs, streams and memory are not simulated. Dev
 in other threads, or inside vLLM and DeepSpeed. `engine.fused` is not supported.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os

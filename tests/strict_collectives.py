@@ -12,8 +12,6 @@ Not simulated: CUDA streams, the device of a tensor, NCCL's time limit, and poin
 in the groups for commands. `tests.miniature.scaling` calls `enforce_nccl_rules` in each process of the tests.
 """
 
-from __future__ import annotations
-
 import threading
 import zlib
 from collections.abc import Callable, Iterator

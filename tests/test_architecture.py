@@ -1,7 +1,5 @@
 """What stays light, and how long a file may be. pyproject.toml has the rules for imports."""
 
-from __future__ import annotations
-
 import ast
 import json
 import re

@@ -1,7 +1,5 @@
 """`minrl` as a user meets it: help at every level, a quick start, one line for a mistake."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -4,8 +4,6 @@ All examples are parsed. Those that need no other machine then run in a folder w
 name. Sweeps are dry runs, and models are small.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

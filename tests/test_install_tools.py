@@ -91,25 +91,27 @@ def test_headers_may_be_wherever_the_compiler_finds_them(machine):
 
 def test_an_update_needs_no_room_for_a_second_environment(machine, monkeypatch):
     monkeypatch.setattr(machine_check, "read_free_bytes", lambda folder: GIB)
-    (machine / "lib/python3.11/site-packages/vllm").mkdir(parents=True)
+    (machine / "lib/python3.14/site-packages/vllm").mkdir(parents=True)
     assert fatal_by_topic(machine) == {}
 
 
-def test_only_a_python_that_works_is_suggested(machine, monkeypatch):
-    monkeypatch.setattr(install_check, "THIS_PYTHON", "3.10")
-    write_program(machine / "python3.11", "exit 1")
+@pytest.mark.parametrize("this_python", ["3.13", "3.15"])
+@pytest.mark.parametrize(("code", "advice"), [(0, "PYTHON=python3.14"), (1, "uv python install 3.14")])
+def test_only_a_python_that_works_is_suggested(machine, monkeypatch, this_python, code, advice):
+    monkeypatch.setattr(install_check, "THIS_PYTHON", this_python)
     write_program(machine / "python3.13", "exit 0")
+    write_program(machine / "python3.14", f"exit {code}")
     [finding] = install_check.find_python_problems(machine, needs_headers=True)
-    assert "PYTHON=python3.13" in finding.text
+    assert advice in finding.text
 
 
 @pytest.mark.parametrize(
     ("programs", "may_switch", "expected"),
     [
-        (["python3.13", "uv"], True, "python3.13"),
+        (["python3.14", "uv"], True, "python3.14"),
         (["uv"], True, "uv"),
         ([], True, None),
-        (["python3.13", "uv"], False, None),
+        (["python3.14", "uv"], False, None),
     ],
 )
 def test_an_old_python_is_replaced_unless_the_user_chose_it(machine, monkeypatch, programs, may_switch, expected):

@@ -1,7 +1,5 @@
 """Every view shows the numbers, units and verdicts that SciPy computes from the trials' folders."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass, field

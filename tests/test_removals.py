@@ -1,7 +1,5 @@
 """minrl deletes only temporary files and caches, and what the user asks for. Work goes to `move_aside`."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

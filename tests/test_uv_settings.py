@@ -1,7 +1,5 @@
 """`tools/run_uv.py` gives uv the package indexes that pip is configured to use."""
 
-from __future__ import annotations
-
 import os
 import runpy
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Writes the folders of a sweep's trials without training, for tests of what views make of them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 from itertools import product

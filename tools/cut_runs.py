@@ -6,8 +6,6 @@ The sample has the named trials with their newest checkpoints, their runs and ar
 sweeps, and the base models. FOLDER stays as it is.
 """
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 import sys

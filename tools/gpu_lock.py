@@ -3,8 +3,7 @@
 Each package keeps the version that it has there, unless the CUDA build of vLLM needs another. Those are printed.
 """
 
-from __future__ import annotations
-
+import platform
 import subprocess
 import sys
 import tempfile
@@ -39,7 +38,7 @@ def resolve_gpu_versions(tested: dict[str, str]) -> dict[str, str]:
         required.write_text("".join(f"{name}==={tested[name]}\n" for name in MUST_MATCH))
         command = [sys.executable, "tools/run_uv.py", "pip", "compile", "pyproject.toml", "--quiet"]
         command += ["--no-header", "--no-annotate", "--output-file", str(output), "--constraint", str(required)]
-        command += ["--python-platform", "x86_64-manylinux_2_35", "--python-version", "3.11"]
+        command += ["--python-platform", "x86_64-manylinux_2_35", "--python-version", platform.python_version()]
         subprocess.run(command + [f"--extra={extra}" for extra in EXTRAS], cwd=ROOT, check=True)
         return dict(line.split("==") for line in output.read_text().splitlines())
 

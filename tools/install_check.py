@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import argparse
 import os
-import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -19,7 +18,7 @@ from minrl.core.errors import UnsuitableMachineError
 from minrl.core.host import read_host_memory
 from minrl.core.machine_check import GIB, LOCKED_CUDA, MachineFinding, format_bytes
 
-PYTHONS = ("3.11", "3.12", "3.13", "3.14")
+NEEDED_PYTHON = (Path(__file__).parents[1] / ".python-version").read_text().strip()
 THIS_PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
 ENVIRONMENT_BYTES = 10 * GIB  # measured: 9.6 GB
 MIN_MEMORY_BYTES = 14 * GIB  # a machine that is sold with 16 GB must pass
@@ -35,11 +34,11 @@ HAS_LOCKED_CUDA = (
 def find_python_problems(venv: Path, needs_headers: bool) -> Iterator[MachineFinding]:
     """Run this with the Python of `venv` if that exists, and otherwise with the one that would create it."""
     exists = (venv / "bin" / "python").exists()
-    if THIS_PYTHON not in PYTHONS:
+    if THIS_PYTHON != NEEDED_PYTHON:
         remove = f"remove {venv}, then " if exists else ""
         yield MachineFinding(
             "python",
-            f"minrl needs Python {PYTHONS[0]} to {PYTHONS[-1]}, and {sys.executable} is {THIS_PYTHON}: "
+            f"minrl needs Python {NEEDED_PYTHON}, and {sys.executable} is {THIS_PYTHON}: "
             f"{remove}{_suggest_python(needs_headers)}",
         )
     elif not exists or find_spec("pip") is None:
@@ -56,15 +55,18 @@ def find_python_problems(venv: Path, needs_headers: bool) -> Iterator[MachineFin
 def find_installed_python(needs_headers: bool) -> str | None:
     """The command of a Python that would pass the check."""
     code = f"import ensurepip; {HAS_HEADERS}" if needs_headers else "import ensurepip"
-    commands = (f"python{version}" for version in PYTHONS)
-    return next((command for command in commands if shutil.which(command) and _succeeds(command, code)), None)
+    command = f"python{NEEDED_PYTHON}"
+    return command if _succeeds(command, code) else None
 
 
 def _suggest_python(needs_headers: bool) -> str:
     python = find_installed_python(needs_headers)
     if python is not None:
         return f"run make again with PYTHON={python}"
-    return "install one with its headers and venv (`uv python install 3.12` does), and give make its path as PYTHON=..."
+    return (
+        f"install it with its headers and venv (`uv python install {NEEDED_PYTHON}` does), "
+        "and give make its path as PYTHON=..."
+    )
 
 
 def _succeeds(python: str, code: str) -> bool:
@@ -88,7 +90,7 @@ def find_gpu_environment_problems(venv: Path) -> Iterator[MachineFinding]:
         yield MachineFinding("gpus", text, is_fatal=False)
     if driver is not None and not _succeeds(sys.executable, HAS_LOCKED_CUDA):
         yield from machine_check.find_old_driver(driver, LOCKED_CUDA)
-    yield from machine_check.find_compiler_problems("vLLM", "DeepSpeed", "vLLM" if THIS_PYTHON in PYTHONS else "")
+    yield from machine_check.find_compiler_problems("vLLM", "DeepSpeed", "vLLM" if THIS_PYTHON == NEEDED_PYTHON else "")
     if not any(venv.glob("lib/*/site-packages/vllm")):  # an update needs little space
         yield from _find_small_disks(venv)
     if gpus > 1:

@@ -3,8 +3,6 @@
 python -m tools.install_flash_attn REQUIREMENT_OR_WHEEL
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -14,9 +14,9 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from tools import install_check
+from tools.install_check import NEEDED_PYTHON
 from tools.run_uv import environment
 
-UV_PYTHON = "3.12"
 CONSTRAINTS = Path(__file__).parents[1] / "constraints.txt"
 
 
@@ -27,7 +27,7 @@ def create_environment(venv: Path, needs_headers: bool, may_switch: bool) -> boo
         if not may_switch:
             return False
         python = install_check.find_installed_python(needs_headers)
-        is_supported = install_check.THIS_PYTHON in install_check.PYTHONS
+        is_supported = install_check.THIS_PYTHON == NEEDED_PYTHON
         problem = "lacks the module ensurepip" if is_supported else f"is Python {install_check.THIS_PYTHON}"
         print(f"{sys.executable} {problem}, so {python or 'uv'} creates {venv}", flush=True)
     if python is None:
@@ -37,7 +37,7 @@ def create_environment(venv: Path, needs_headers: bool, may_switch: bool) -> boo
 
 def _create_with_uv(venv: Path) -> bool:
     """uv needs no ensurepip, and downloads a Python if it finds none."""
-    python = sys.executable if install_check.THIS_PYTHON in install_check.PYTHONS else UV_PYTHON
+    python = sys.executable if install_check.THIS_PYTHON == NEEDED_PYTHON else NEEDED_PYTHON
     with tempfile.TemporaryDirectory() as scratch:
         pip_python = _find_python_with_pip(Path(scratch, "pip"))
         uv = shutil.which("uv")

@@ -5,8 +5,6 @@
 uv's `--torch-backend auto` is not enough: it ignores the user's indexes, and fails if PyTorch's cannot be reached.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

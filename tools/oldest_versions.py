@@ -3,8 +3,6 @@
 They cover what users have already installed: Ray, SQLAlchemy and the packages of the small installation.
 """
 
-from __future__ import annotations
-
 import re
 import tomllib
 from pathlib import Path

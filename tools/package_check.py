@@ -5,10 +5,9 @@ library, because the wheel must bring everything else. Like `pip install`, it ta
 pyproject.toml admits, and not those of constraints.txt. Its paths have spaces and brackets.
 """
 
-from __future__ import annotations
-
 import json
 import os
+import platform
 import re
 import shlex
 import shutil
@@ -38,7 +37,7 @@ BUNDLE = "minrl/core/starter_files.json"
 MAX_WHEEL_BYTES = 22.5e6  # bytes of the wheel; the included studies take 19 MB
 MAX_SKINNY_MB = 600  # about a quarter of `make install` with PyTorch's CPU build
 
-PYTHONS = ("3.11", "3.12", "3.13", "3.14")
+NEWEST_PYTHON = "3.15"  # only for minrl-skinny
 SOURCES_ONLY = ("antlr4-python3-runtime", "cellpylib", "deepspeed", "pycosat", "zss")  # published without wheels
 COMPATIBLE_EXTRAS = ("data", "environments", "verifiers", "notebooks", "cluster", "wandb", "s3", "dev")
 
@@ -261,6 +260,20 @@ def check_skinny_package(scratch: Path, full_wheel: Path, runs: Path) -> None:
     advice = run_command([*uvx, "sweep"], code=2, cwd=folder)
     exit_unless("uvx --from 'minrl-skinny[full] @ git+" in advice and "#subdirectory=skinny" in advice, advice)
     check_editable_installation(scratch / "editable_scripts", python, ROOT / "skinny")
+    check_newest_python(scratch / "newest", wheel, folder)
+
+
+def check_newest_python(venv: Path, wheel: Path, folder: Path) -> None:
+    """minrl-skinny also runs on a Python for which Ray has no build, and says what a sweep needs."""
+    python = venv / "bin" / "python"
+    run_command([*UV, "venv", "--quiet", "--no-project", "--python", NEWEST_PYTHON, venv])
+    run_command([*UV, "pip", "install", "--quiet", "--python", python, wheel])
+    run_skinny = partial(run_minrl, folder, python=python)
+    run_two_at_a_time(
+        lambda: run_skinny("compare", "small", "--tracking-uri", f"sqlite:///{folder}/runs/mlflow.db", shows="raft"),
+        lambda: run_skinny("report", "small", "--out", "newest.html", shows="newest.html"),
+        lambda: run_skinny("sweep", "quickstart", shows="python3.14 -m venv", code=2),
+    )
 
 
 def check_editable_installation(folder: Path, python: Path, project: Path) -> None:
@@ -320,19 +333,18 @@ def check_git_url(folder: Path) -> None:
 
 
 def start_dependency_resolvers() -> dict[str, subprocess.Popen[str]]:
-    """Starts processes that resolve all dependencies for each supported Python version. Installs nothing."""
+    """Starts processes that resolve all dependencies with and without vLLM. Installs nothing."""
     command = [*UV, "pip", "compile", "--quiet", "--python-platform", "x86_64-manylinux_2_31", "--only-binary", ":all:"]
     command += [part for name in SOURCES_ONLY for part in ("--no-binary", name)]
     extras = [part for name in COMPATIBLE_EXTRAS for part in ("--extra", name)]
     options_by_label = {"all extras but gpu": [*CONSTRAINTS, *extras], "the extra gpu": ["--extra", "gpu"]}
     return {
-        f"{label}, Python {python}": subprocess.Popen(
-            [*command, "--python-version", python, *options, str(ROOT / "pyproject.toml")],
+        label: subprocess.Popen(
+            [*command, "--python-version", platform.python_version(), *options, str(ROOT / "pyproject.toml")],
             stdout=subprocess.DEVNULL,
             stderr=subprocess.PIPE,
             text=True,
         )
-        for python in PYTHONS
         for label, options in options_by_label.items()
     }
 

@@ -3,8 +3,6 @@
 python -m tools.plain_python [FOLDER_OR_FILE ...]
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

@@ -5,8 +5,6 @@
 Works with several processes (`-n 2`): each sends what it measured to the one that prints.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

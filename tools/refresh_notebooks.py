@@ -4,8 +4,6 @@
 of the Chrome family. Arguments name the notebooks to run; the default is all.
 """
 
-from __future__ import annotations
-
 import base64
 import io
 import sys

@@ -3,8 +3,6 @@
 A method is a function of a `Step`. All presets use `default_step`, and differ only in `config.algorithm`.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

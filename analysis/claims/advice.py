@@ -4,8 +4,6 @@ Built-in sweeps train the toy model, whose runs say nothing about other models. 
 sweep, with the variants or axis values that it lacks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import cached_property
 from pathlib import Path

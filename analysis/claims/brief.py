@@ -1,7 +1,5 @@
 """The short form of verdicts: the answer, a row for each tested claim, the caveats, and the next step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from math import exp, isnan

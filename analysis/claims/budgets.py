@@ -1,7 +1,5 @@
 """Finds the verdicts that depend on the budget, by the rule of `analysis.compare.dependence`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from minrl.analysis.claims.decision import ClaimStatus

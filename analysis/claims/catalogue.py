@@ -1,7 +1,5 @@
 """The content of a claims file as typed records, which `analysis.claims.claims_file` creates."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property

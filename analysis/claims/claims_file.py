@@ -3,8 +3,6 @@
 Nothing in the file is executed, except for custom endpoints.
 """
 
-from __future__ import annotations
-
 import difflib
 import runpy
 from collections.abc import Callable, Collection, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The commands that a verdict suggests."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 

@@ -3,8 +3,6 @@
 `minrl sweep --confirm` trains them as a separate sweep, and writes the claims into its plan.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Collection, Mapping, Sequence

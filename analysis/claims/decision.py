@@ -12,8 +12,6 @@ no longer be decided wrongly. Here it can: if the true difference is 0, "no rele
 "supported" and "contradicted" are still wrong.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Estimates the difference for one test of a claim, before any decision."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from minrl.analysis.claims.catalogue import ComparisonRequest

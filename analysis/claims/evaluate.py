@@ -5,8 +5,6 @@ in each question (`analysis.claims.decision`). Each verdict also lists what was 
 it depends on failed runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import partial

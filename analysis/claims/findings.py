@@ -1,7 +1,5 @@
 """Runs one test of a claim: it compares the runs as `minrl compare` does, and adds the conditions of claims."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial

@@ -3,8 +3,6 @@
 In these files each test had its own `margin`, and there was no `relevant` section.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any

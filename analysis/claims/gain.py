@@ -1,7 +1,5 @@
 """Describes the gain on which the claims of a file rest, and the shares of it that variants reach."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -3,8 +3,6 @@
 All statements come from joint intervals (`ClaimVerdict.joint`), which hold together for all tests of a question.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Compares what papers claim with what runs show, for all built-in claims files."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

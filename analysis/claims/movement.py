@@ -4,8 +4,6 @@ Such variants are all alike. They would confirm every claim of equivalence and r
 says nothing about the methods of a paper.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 import numpy as np

@@ -5,8 +5,6 @@ confirmation. Its claims are named before it is trained, and it is corrected for
 from `analysis.compare.more_seeds`. `benchmarks/following_advice.py` measures the error rate of a user who follows them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property

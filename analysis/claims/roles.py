@@ -1,7 +1,5 @@
 """Gives the roles of a built-in claims file to the variants that have their settings."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from minrl.analysis.claims.catalogue import ClaimCatalogue

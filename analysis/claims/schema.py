@@ -1,7 +1,5 @@
 """The keys of a claims file, and the forms of their values. `claims_file` checks what the values mean."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from minrl.analysis.claims.catalogue import Direction, HypothesisKind

@@ -1,7 +1,5 @@
 """Shows whether verdicts hold at each value of a setting that a sweep varies, such as the learning rate."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Describes a verdict in one or two sentences, and formats its numbers."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 

@@ -7,8 +7,6 @@ A new evaluation always uses all held-out problems: 200 responses reduce the var
 than as 4 to each of 50. More base models are no separate choice: where they matter, each new seed has its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """The results of a claim and of its tests."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ Each variant is compared with the one from which it differs by one part. That is
 complete method if they are left out, and the previous variant if they are added one after another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from math import isfinite

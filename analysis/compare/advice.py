@@ -1,7 +1,5 @@
 """Finds the runs that would add most to a comparison, and what new seeds would give."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """The noise of an evaluation of the base model that all seeds share. Their spread does not show it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import numpy as np

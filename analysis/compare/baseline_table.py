@@ -1,7 +1,5 @@
 """Compares every variant with one baseline late in training: one row per variant, one column per endpoint."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace

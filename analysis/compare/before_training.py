@@ -3,8 +3,6 @@
 This finds different evaluations whatever their cause, such as a parameter of a custom task.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass

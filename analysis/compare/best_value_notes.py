@@ -1,7 +1,5 @@
 """Describes best values in words: which were chosen, which lie at an edge, and how to extend their axis."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Writes the score of each variant by the values of its axes, and compares the variants at their best values."""
 
-from __future__ import annotations
-
 from minrl.analysis.compare.baseline_table import EndpointColumn
 from minrl.analysis.compare.best_value_notes import advise_wider_axes, format_best_cell, name_axes
 from minrl.analysis.compare.best_values import BestValues, Cell

@@ -4,8 +4,6 @@ All seeds choose, and all seeds test. Choosing on other seeds has less power and
 then takes one noisy choice for the method. `analysis.statistics.best_of` allows for the luck in the choice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import fmean

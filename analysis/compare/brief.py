@@ -3,8 +3,6 @@
 The terminal, a sweep's summary, MLflow, notebooks, the dashboard and tables for papers only lay it out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 

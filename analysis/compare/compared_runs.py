@@ -1,7 +1,5 @@
 """The runs behind one difference, with what they record about their scores. Conditions and notes use them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property

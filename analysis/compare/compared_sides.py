@@ -1,7 +1,5 @@
 """Measures the selected runs of one comparison, on the scale on which they are tested."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Checks and describes the steps, or the budget, at which the runs of a comparison are measured."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from minrl.analysis.compare import conditions

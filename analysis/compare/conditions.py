@@ -5,8 +5,6 @@ one fails, it has no interval, no star and no verdict, and the gate does not pas
 the interval if they fail. `same_measure`, `same_problems`, `same_origin` and `same_training` have their own modules.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Describes two variants: the settings in which they differ, the difference at each endpoint, and a summary."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from math import nan
 

@@ -1,7 +1,5 @@
 """Compares what two variants have spent for their steps. A gain at equal steps may only be a gain from more samples."""
 
-from __future__ import annotations
-
 from statistics import fmean
 from typing import NamedTuple
 

@@ -6,8 +6,6 @@ of the seed, so a difference can be visible where the bands of absolute values o
 A variant with too few pairs is compared with the mean of the baseline's runs instead, as in `minrl compare`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

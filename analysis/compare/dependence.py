@@ -4,8 +4,6 @@ A result at another budget counts as different only if the difference at equal s
 Without this rule, small changes around p = 5% would be listed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from minrl.analysis.compare.comparisons import Comparisons, Side

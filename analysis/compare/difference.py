@@ -1,7 +1,5 @@
 """The last step of a comparison: estimates the mean difference, as all tables, figures and Python users get it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Finds what limits a comparison: unused runs, failed conditions, cases that its test must withstand, and notes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 

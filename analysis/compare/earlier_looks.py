@@ -1,7 +1,5 @@
 """Finds the sizes at which a pair of variants already had a verdict, before seeds were added to their sweep."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import chain
 

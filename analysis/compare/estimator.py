@@ -3,8 +3,6 @@
 A mismatch of a known size does not prevent a test. The test must hold for its worst case, too (`SensitivityCase`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

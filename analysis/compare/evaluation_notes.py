@@ -1,7 +1,5 @@
 """Notes on the evaluation that a comparison uses, if it is not the planned one, or not the best that some runs have."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 

@@ -4,8 +4,6 @@ A result must not rest on a value that was not measured. So a test must hold for
 not change the mean or its interval.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import compress
 

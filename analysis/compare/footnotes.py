@@ -1,7 +1,5 @@
 """Names the method behind differences, and what collapses do to them, for the lines below a table."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from minrl.analysis.compare.conditions import describe_unchecked

@@ -1,7 +1,5 @@
 """Finds out how much of an interval's width is evaluation noise, and which command would reduce it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from statistics import median

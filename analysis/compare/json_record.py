@@ -3,8 +3,6 @@
 Within one `VERSION`, fields and values may be added, but none is removed or changes its meaning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import isfinite
 from typing import Any

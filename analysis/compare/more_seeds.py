@@ -7,8 +7,6 @@ New seeds are tested on their own. The old runs then only choose what to test, a
 They are pooled with the old ones only if the looks were planned.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from math import exp, lgamma, sqrt

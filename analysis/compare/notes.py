@@ -1,7 +1,5 @@
 """What readers must know about a comparison, as data. Views choose notes by kind and variants, never by their text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum, auto
 from typing import Any

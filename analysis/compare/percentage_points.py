@@ -1,7 +1,5 @@
 """Writes differences of scores in points: 0.037 of an accuracy is 3.7 points."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from math import isfinite

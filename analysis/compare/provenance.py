@@ -1,7 +1,5 @@
 """What the files record about how each run was evaluated. The conditions of a comparison rest on this."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple

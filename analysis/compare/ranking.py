@@ -1,7 +1,5 @@
 """Compares every variant with a baseline at one endpoint, and sorts them into above, below and unclear."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from math import inf, isnan

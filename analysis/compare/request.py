@@ -4,8 +4,6 @@ A share of a lead is tested as a weighted difference (`ComparisonRequest.share`)
 worst cases as any other difference.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum

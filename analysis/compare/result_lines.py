@@ -1,7 +1,5 @@
 """Lays out the rows and columns of a result as lines of plain text."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from minrl.analysis.compare.result_table import NOT_COMPARED, ResultCell, ResultColumn, ResultRow

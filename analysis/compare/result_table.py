@@ -1,7 +1,5 @@
 """The rows, columns and cells of a result, as plain text. Views lay them out, and format no number themselves."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ corrected for the number of slices (Bonferroni):
   other. This is only noted, because the method may just have no effect there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from statistics import fmean

@@ -1,7 +1,5 @@
 """Finds out whether another trainer's total reward is made of the same parts on both sides."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from functools import reduce
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Records for each run of a comparison whether it is used, and why not, and puts this into words."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 

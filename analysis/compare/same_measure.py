@@ -1,7 +1,5 @@
 """The condition that both sides have measured the same thing: sampling, limits, prompt, tools, reward and unit."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np

@@ -4,8 +4,6 @@ If runs that are subtracted from each other differ in these, the difference gets
 difference only between seeds, get a note.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Sequence
 

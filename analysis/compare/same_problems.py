@@ -1,7 +1,5 @@
 """The condition that both sides have the same problems, apart from a few that cannot change the result."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Several sweeps must also have cleaned their data files alike, because runs do not record whether that changed a row.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

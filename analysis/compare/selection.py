@@ -5,8 +5,6 @@ runs at several values of an axis counts once, with the mean of its differences,
 A run that does not use an axis pairs with each of its values.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace

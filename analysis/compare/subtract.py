@@ -1,7 +1,5 @@
 """The second step of a comparison: subtracts the selected runs, in pairs or as two samples."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Notes on variants that train on other data, skip updates, continue others, or train exactly like others."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import chain

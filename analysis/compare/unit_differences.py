@@ -1,7 +1,5 @@
 """The differences of one comparison, with one value for each unit: a seed on a base model."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Finds the variants, metrics and runs that users name in commands and in `Study`."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace

@@ -5,8 +5,6 @@ shared parts are `grid` (axes), `canvas` (layout), `style` (colours), `caption` 
 (curves), `dots` and `ranges`. `files` saves drawings. Tables, and the folder of `minrl figures`, are in `publication`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """A user's labels, colours, order and smoothing. All figures that are drawn within `use_appearance` follow them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar

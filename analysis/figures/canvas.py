@@ -1,7 +1,5 @@
 """The layout of all figures: title, finding and legend above a grid of panels, and a caption below."""
 
-from __future__ import annotations
-
 import math
 import re
 import textwrap
@@ -9,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from html import unescape
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 from unicodedata import east_asian_width
 
 import pandas as pd
@@ -45,9 +43,6 @@ _AXIS_STYLE = {
     "zeroline": False,
     "title": {"font": {"size": 13}},
 }
-
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -220,7 +215,7 @@ def wrap_to_pixel_width(text: str, width: float, font: float, bold: bool = False
     return [line.strip() for line in lines if line.strip()]
 
 
-def split_into_pages(rows: Sequence[T], fits: Callable[[Sequence[T]], bool]) -> list[list[T]]:
+def split_into_pages[T](rows: Sequence[T], fits: Callable[[Sequence[T]], bool]) -> list[list[T]]:
     """Fills pages with the rows in this order. A row that is too large for a page gets one for itself."""
     pages: list[list[T]] = []
     for row in rows:

@@ -1,7 +1,5 @@
 """Writes captions: the sweep, its model and task, seeds, commit, meaning of the band, and unfinished trials."""
 
-from __future__ import annotations
-
 from minrl.analysis.figures.style import assign_series_styles
 from minrl.analysis.measures.curves import BAND_LABEL, BAND_LABEL_OVER_BASES
 from minrl.analysis.measures.endpoints import choose_runs_measure

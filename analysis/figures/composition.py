@@ -1,7 +1,5 @@
 """Draws the shares of groups that are all wrong, mixed and all correct over time."""
 
-from __future__ import annotations
-
 import pandas as pd
 
 from minrl.analysis.figures.canvas import (

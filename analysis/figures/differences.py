@@ -1,7 +1,5 @@
 """Draws the difference of each variant from a baseline, paired by run. This separates curves that overlap."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections import Counter

@@ -4,8 +4,6 @@ The share is measured, not set: it is the baseline's mean late in training. So t
 share one axis.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from math import isnan, nan

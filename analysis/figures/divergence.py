@@ -1,7 +1,5 @@
 """Draws how often each variant fails: the shares of runs that diverged and that collapsed, with Wilson intervals."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pandas as pd

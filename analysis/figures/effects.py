@@ -1,7 +1,5 @@
 """Draws the effect of each setting as a forest plot: paired differences with t intervals, one panel per outcome."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """Draws the held-out evaluations of training with their intervals, and finds crossings that are only noise."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import combinations
 

@@ -6,8 +6,6 @@ incomplete ones.
 Packages that are needed only for writing are imported when something is written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -6,7 +6,7 @@ Differences from a baseline are those of `minrl compare`, in the same sentence.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import Concatenate, ParamSpec
+from typing import Concatenate
 
 import numpy as np
 import pandas as pd
@@ -29,7 +29,6 @@ from minrl.analysis.runs.tuning import has_tuning_runs
 from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core.values import join_truncated
 
-P = ParamSpec("P")
 MAX_DECIMALS = 8
 _MAX_NAMED = 4  # variants whose differences a finding lists
 PERCENT_FORMAT = "{:.1f}%"
@@ -42,7 +41,7 @@ def describe_too_few_runs(runs: Runs) -> str:
     return "" if runs.runs["point"].value_counts().max() >= MIN_UNITS else TOO_FEW_PAIRS_NOTE
 
 
-def empty_while_running(describe: Callable[Concatenate[Runs, P], str]) -> Callable[Concatenate[Runs, P], str]:
+def empty_while_running[**P](describe: Callable[Concatenate[Runs, P], str]) -> Callable[Concatenate[Runs, P], str]:
     """Makes a function return "" while a run is running, because late and final values are not known yet."""
 
     def wrapper(runs: Runs, /, *args: P.args, **kwargs: P.kwargs) -> str:
@@ -170,7 +169,8 @@ def get_legend_names(runs: Runs) -> dict[str, str]:
 def mean_by_grid_cell(runs: Runs, values: pd.Series[float]) -> pd.Series[float]:
     """Averages `values` [runs] within each grid cell, without those that are not finite."""
     by_cell: pd.Series[float] = pd.Series(values.to_numpy(), index=runs.runs["point"].to_numpy(), dtype=float)
-    return by_cell[np.isfinite(by_cell)].groupby(level=0, sort=False).mean()
+    finite: pd.Series[float] = by_cell[np.isfinite(by_cell)]
+    return finite.groupby(level=0, sort=False).mean()
 
 
 def format_value_range(values: Sequence[float] | pd.Series[float], number_format: str = "") -> str:

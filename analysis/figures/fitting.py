@@ -1,7 +1,5 @@
 """Fits figures to a paper: checks the user's options, and lays a figure out in the requested size."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ Its methods work like those of Plotly's `Figure`, which spends most of its time 
 from the dictionaries. A `Figure` is made only for a Python user who asks for one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

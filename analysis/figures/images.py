@@ -4,8 +4,6 @@ It drives the browser with Choreographer, as Kaleido does. Kaleido itself loads 
 takes longer than drawing it, and it shrinks a PDF to make space for margins.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Checks whether runs have what a figure needs, and explains what is missing."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """Draws accuracy (solid, left axis) with entropy or KL (dotted, right axis), as in the paper's figure 3."""
 
-from __future__ import annotations
-
 import pandas as pd
 
 from minrl.analysis.figures.canvas import Drawing, FigureHeading, add_legend, configure_shared_x_axis, make_subplot_grid

@@ -3,8 +3,6 @@
 All pages in a folder share one plotly.js, which is as large as forty figures.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from html.parser import HTMLParser
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Draws panels with curves of one metric each, which most figures use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice

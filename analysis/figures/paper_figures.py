@@ -3,8 +3,6 @@
 The paper's curves have their own panels, because they have other steps, another scale and no band.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Draws pass@k against k before and after training: does training improve what the base model can do, or narrow it?"""
 
-from __future__ import annotations
-
 import math
 import re
 

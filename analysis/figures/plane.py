@@ -1,7 +1,5 @@
 """Draws two metrics against each other: the mean path of each variant, and the end of each run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

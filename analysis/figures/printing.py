@@ -4,8 +4,6 @@ It rearranges the panels of a figure from `make_subplot_grid`. Title, finding an
 has its own caption. Panels that do not fit on one page continue in a further figure.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Sequence
@@ -242,8 +240,10 @@ class _PrintLayout:
         """The length of a numeric axis in its own unit; 0 without values."""
         letter = axis[0]
         ends = self.layout[axis_layout_key(axis)].get("range")
-        arrays = [ends] if ends else [trace[letter] for trace in self.data if trace[f"{letter}axis"] == axis]
-        values = np.concatenate([np.asarray(array, dtype=float) for array in ([], *arrays)])
+        arrays: list[Sequence[float]] = (
+            [ends] if ends else [trace[letter] for trace in self.data if trace[f"{letter}axis"] == axis]
+        )
+        values = np.concatenate([np.asarray(array, dtype=float) for array in [(), *arrays]])
         finite = values[np.isfinite(values)]
         return float(np.ptp(finite)) if len(finite) else 0.0
 

@@ -1,7 +1,5 @@
 """Chooses axis ranges that outlying runs cannot stretch, and marks values outside the range with arrows."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

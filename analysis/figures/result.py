@@ -1,7 +1,5 @@
 """Draws the result of a study: a row for each variant, a dot for each run, and the difference from the baseline."""
 
-from __future__ import annotations
-
 import math
 import textwrap
 from collections.abc import Mapping, Sequence

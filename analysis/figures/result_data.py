@@ -4,8 +4,6 @@ All values come from `Comparisons`, and their texts are those of `minrl compare`
 numbers and None, so `dataclasses.asdict` turns them into JSON for the dashboard.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain

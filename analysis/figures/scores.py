@@ -1,7 +1,5 @@
 """Draws the mean score of every variant on each benchmark, or in each metric of a table of final scores."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pandas as pd

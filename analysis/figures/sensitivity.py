@@ -1,7 +1,5 @@
 """Draws the result against each setting that a sweep varies, such as the learning rate, with a line per variant."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

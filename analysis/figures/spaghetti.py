@@ -1,7 +1,5 @@
 """Draws the curve of each run behind the mean and its band."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Draws how much the runs of one variant differ from each other during training."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pandas as pd

@@ -7,8 +7,6 @@ different dashes.
 A variant is called by its label in the sweep file, as in commands and tables, unless the user gives it another name.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Shows accuracies in percent and their differences in points. A drawing's table keeps the logged values."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 

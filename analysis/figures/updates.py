@@ -1,7 +1,5 @@
 """Draws what each kind of response contributes to the updates of the variants (`minrl explain`)."""
 
-from __future__ import annotations
-
 from itertools import chain
 from textwrap import wrap
 

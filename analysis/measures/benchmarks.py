@@ -1,7 +1,5 @@
 """Finds the benchmarks of a study and its base model, and adds the mean over the benchmarks as a metric."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Compares two runs at an equal budget of tokens, samples or time, instead of after equally many steps."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from itertools import compress
 

@@ -1,12 +1,9 @@
 """Finds the runs whose main score ends far below its own peak, or far below the other runs of their variant."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import reduce
 from itertools import compress
-from typing import TypeVar
 
 import numpy as np
 
@@ -49,7 +46,6 @@ from minrl.analysis.statistics.score_drops import (
 )
 from minrl.core import keys
 
-T = TypeVar("T")
 TRAINING_CATEGORIES = (  # scores that are measured on the batches of training
     MetricCategory.training_accuracy,
     MetricCategory.mean_reward,
@@ -100,7 +96,7 @@ class CollapseDetector:
     def __init__(self, histories: RunHistories) -> None:
         self._histories, self._runs = histories, histories.runs
 
-    def _cached(self, name: object, compute: Callable[[], T]) -> T:
+    def _cached[T](self, name: object, compute: Callable[[], T]) -> T:
         return self._histories.cached((CollapseDetector, self._histories.after_stop, name), compute)
 
     @property
@@ -290,7 +286,7 @@ class CollapseDetector:
             for index, peer_median in outliers.items():
                 if responses := self._infer_num_responses(endpoint, scale):
                     shares = values[rows] / scale.top
-                    responses *= self._count_late_evaluations(endpoint, rows[index])
+                    responses *= self._count_late_evaluations(endpoint, int(rows[index]))
                     if not gap_exceeds_sampling_noise(np.delete(shares, list(outliers)), shares[[index]], responses):
                         continue
                 yield (

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Collection
 from dataclasses import dataclass
@@ -114,7 +115,9 @@ def find_reevaluation_options(source: Runs) -> tuple[int, int | None] | None:
     ].max()
     planned_k, planned_problems = (source.runs.iloc[0].get(f"evaluation.final_{name}") for name in ("k", "problems"))
     last_weights_k = (
-        source.runs.iloc[0].get("evaluation.last_weights_k") if keys.AVERAGE_POWER in source.logged else None
+        source.runs.iloc[0].get("evaluation.last_weights_k", math.nan)
+        if keys.AVERAGE_POWER in source.logged
+        else math.nan
     )
     if (
         pd.notna(planned_k)

@@ -1,7 +1,5 @@
 """Reads what runs had spent by each step: tokens, samples or time."""
 
-from __future__ import annotations
-
 import numpy as np
 import pandas as pd
 

@@ -7,8 +7,6 @@ about a distribution that two to five values cannot show, and keeps shares betwe
 confidence interval, unlike a standard deviation or a bootstrap of five seeds. It is only descriptive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any, NamedTuple
 
@@ -206,7 +204,7 @@ def _interpolate_on_grid(by_run: dict[str, tuple[Array, Array]]) -> _CurveTable:
     return _CurveTable(grid, np.array(list(by_run), dtype=object), np.array(columns).T)
 
 
-def _compute_mean_and_range(table: _CurveTable) -> dict[str, Array]:
+def _compute_mean_and_range(table: _CurveTable) -> dict[str, npt.NDArray[Any]]:
     values = table.values
     has_value = ~np.isnan(values)
     seeds = has_value.sum(axis=1)

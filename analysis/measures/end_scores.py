@@ -1,7 +1,5 @@
 """Chooses the evaluation that measures the accuracy at the end: of the averaged weights, or of the last policy."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Any

@@ -13,8 +13,6 @@ the policy can triple the value of a step, and raise the mean of the whole quart
 has no such spikes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace

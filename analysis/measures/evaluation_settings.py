@@ -1,7 +1,5 @@
 """Recognises other tools' settings that describe an evaluation, by their names. They can only prevent a test."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 

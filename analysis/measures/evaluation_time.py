@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 import pandas as pd
 
 from minrl.analysis.measures.endpoints import AVERAGED_PREFIX, FINAL_PREFIX, HELD_OUT_PREFIX
@@ -33,7 +35,8 @@ def choose_problems_option(runs: Runs) -> int | None:
     if pd.notna(first_run.get("task.params.heldout_problems")):
         return None
     final_problems = _read_last_values(runs, _NUM_PROBLEMS_KEY)["value"].max()
-    max_problems = first_run.get("evaluation.final_problems" if final_problems >= heldout else "evaluation.problems")
+    setting = "evaluation.final_problems" if final_problems >= heldout else "evaluation.problems"
+    max_problems = first_run.get(setting, math.nan)
     return int(heldout) if pd.notna(max_problems) and heldout >= max_problems else None
 
 

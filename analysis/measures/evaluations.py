@@ -1,7 +1,5 @@
 """Reads which responses were correct in the last evaluations, to find out how noisy a difference in accuracy is."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Chooses the metrics that a comparison shows, and its headline, by what their names mean."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The names under which other trainers log held-out results."""
 
-from __future__ import annotations
-
 import re
 
 TEST_SCORE = re.compile(r"val/test_score/(?P<set>.+)")  # verl until 0.3: the mean reward

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property, partial
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 import numpy as np
 import numpy.typing as npt
@@ -17,7 +17,6 @@ from minrl.analysis.runs.untrained import is_untrained
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 
-T = TypeVar("T")
 AfterStop = Literal["carry", "zero"]
 MIN_COMPLETE_SHARE = 0.9  # an unplanned run with this share of the steps that it should have is complete
 STEP_TOLERANCE = 0.01  # steps that agree to this share are the same: tools count from 0 or from 1
@@ -110,7 +109,7 @@ class RunHistories:
         self._is_untrained = properties["is_untrained"]
         return {name: value for name, value in vars(self).items() if name not in ("after_stop", "runs")}
 
-    def cached(self, key: Hashable, compute: Callable[[], T]) -> T:
+    def cached[T](self, key: Hashable, compute: Callable[[], T]) -> T:
         """Like `Runs.cached`, for these runs. If the result depends on `after_stop`, `key` must include it."""
         if key not in self._cache:
             self._cache[key] = compute()

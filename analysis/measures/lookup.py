@@ -1,7 +1,5 @@
 """Finds the endpoint or metric that the user means by a name in `--metric` or `--require`."""
 
-from __future__ import annotations
-
 import re
 
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, MEAN_NAME, find_benchmark_metrics

@@ -1,7 +1,5 @@
 """Finds a metric by the name that users give it: minrl's, that of another trainer, or a common word."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
 

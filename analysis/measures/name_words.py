@@ -1,7 +1,5 @@
 """The words by which people name things in files and folders."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import lru_cache

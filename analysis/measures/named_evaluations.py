@@ -1,7 +1,5 @@
 """Chooses the metrics that stand for named evaluations: in the columns of all views, and in `--metric`."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from minrl.analysis.measures.endpoints import choose_runs_measure

@@ -1,7 +1,5 @@
 """Writes numbers with as many digits as their metric needs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from math import isfinite, isnan
 

@@ -107,7 +107,7 @@ def _find_overtaking_step(lead: pd.Series[float]) -> float:
     ahead = np.flatnonzero(lead.to_numpy() >= 0)
     if not len(ahead) or ahead[-1] == len(lead) - 1 or not (lead > 0).any():
         return float("nan")
-    return float(lead.index[ahead[-1] + 1])
+    return float(lead.index[int(ahead[-1]) + 1])
 
 
 def _smooth_rows(curve: pd.DataFrame) -> pd.DataFrame:

@@ -4,8 +4,6 @@ Each problem gets Fisher's exact test on its correct and wrong responses, summed
 for the number of problems (Holm), so two evaluations of the same models list any problem in at most 5% of cases.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

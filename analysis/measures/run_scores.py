@@ -1,7 +1,5 @@
 """Measures the result of each run (`minrl.core.run_score`), and finds the weights that earned it."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 import pandas as pd

@@ -4,8 +4,6 @@ On a rising curve, the mean of steps 80 and 100 is below the value at step 100. 
 would look worse than an equal one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import reduce
 from math import isnan

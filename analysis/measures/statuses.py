@@ -1,7 +1,5 @@
 """Finds the status of each run: complete, or how it failed. docs/reference/comparing.md has the definitions."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from enum import StrEnum
@@ -124,7 +122,7 @@ def _compute_run_endings(histories: RunHistories, endpoint: Endpoint, everywhere
     failed &= ~(covers_window & (endpoint.measure is early_mean and not everywhere))
     gaps = complete & (is_missing & window).any(axis=1)
     last_steps = [None if isnan(number) else int(number) for number in step.tolist()]
-    by_row = map(RunEnding, map(CompletionStatus, status), last_steps, failed.tolist(), gaps.tolist())
+    by_row = map(RunEnding, map(CompletionStatus, status), last_steps, failed.tolist(), gaps.tolist(), strict=True)
     return dict(zip(histories.run_ids, by_row, strict=True))
 
 

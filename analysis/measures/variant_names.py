@@ -1,7 +1,5 @@
 """Finds the variant that a user means by a name."""
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Collection, Iterable
 

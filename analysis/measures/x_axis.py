@@ -1,7 +1,5 @@
 """The possible x axes of curves."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 

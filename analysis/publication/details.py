@@ -1,7 +1,5 @@
 """Prints the tables and sentences of `minrl compare --details`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from minrl.analysis.compare.ablation import measure_ablation

@@ -1,7 +1,5 @@
 """Draws the figures of a sweep, and writes them to a folder with its tables and an index page."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path

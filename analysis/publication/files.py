@@ -1,7 +1,5 @@
 """Checks the names of the files of a publication before any run is read, and writes them."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Mapping
 from pathlib import Path

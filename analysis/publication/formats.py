@@ -1,7 +1,5 @@
 """Writes the table and the methods of a paper as LaTeX and as Markdown."""
 
-from __future__ import annotations
-
 import math
 import re
 import textwrap

@@ -1,7 +1,5 @@
 """Escapes text for LaTeX, and for Markdown that GitHub shows, so that names appear as they were written."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from itertools import groupby

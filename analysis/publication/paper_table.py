@@ -1,7 +1,5 @@
 """Builds the table of variants by benchmarks or endpoints with its caption, as plain text for any format."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import isfinite

@@ -1,7 +1,5 @@
 """Selects the columns and rows that the table, the methods and the summary of a comparison share."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property

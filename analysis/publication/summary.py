@@ -1,7 +1,5 @@
 """Summarises a comparison in Markdown, for a pull request. Names and units are those of the terminal."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from minrl.analysis.compare.advice import format_next_step_lines

@@ -12,7 +12,7 @@ import warnings
 from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 import numpy.typing as npt
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
 # A run table has a column for each setting, more than 100. pandas mistakes that for many inserts, and warns.
 warnings.filterwarnings("ignore", "DataFrame is highly fragmented", pd.errors.PerformanceWarning, r"minrl\.")
 
-T = TypeVar("T")
 
 ALL_KEYS = ("*",)
 IMPORTED = "imported"  # marks the plan of runs that another tool logged, and names their folder in the runs folder
@@ -156,7 +155,7 @@ class Runs:
                 names = ", ".join(repr(name) if "," in name else name for name in existing)
                 raise ConfigError(f"{owner} no variant {variant!r}{suggestion}; {pronoun} {names}")
 
-    def cached(self, key: Hashable, compute: Callable[[], T]) -> T:
+    def cached[T](self, key: Hashable, compute: Callable[[], T]) -> T:
         """The result of `compute`, which is called once for each `key`. Callers share the result.
 
         The result must not refer to these runs: the cycle would keep outdated copies of a running sweep in memory.
@@ -200,7 +199,7 @@ class Runs:
         reduction: `np.fmin` or `np.fmax`, which skip NaN.
         """
         starts = self._block_starts
-        by_run = np.full(len(self.logged_runs) + 1, np.nan)  # the last one is for position -1
+        by_run: npt.NDArray[np.float64] = np.full(len(self.logged_runs) + 1, np.nan)  # the last one is for position -1
         reduction.at(by_run, self._run_ids.codes[starts], reduction.reduceat(values, starts))
         return by_run[self.logged_positions]
 

@@ -9,8 +9,6 @@ The manifest contains the SHA-256 of each file, each sweep's plan, and the versi
 Equal runs give equal bytes, apart from the time of writing, which SOURCE_DATE_EPOCH can fix.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import zipfile

@@ -1,7 +1,5 @@
 """Writes sweeps to an archive, which needs no MLflow store. `analysis.runs.archive` describes the format."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

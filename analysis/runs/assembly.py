@@ -1,7 +1,5 @@
 """Builds `Runs` from what a reader has found in trial folders, an MLflow store or an archive."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from minrl.analysis.runs import ALL_KEYS, Runs

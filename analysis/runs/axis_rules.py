@@ -1,7 +1,5 @@
 """Decides along which axes each variant is compared at its best value. A comparison averages over the others."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -3,8 +3,6 @@
 A run table has few rows and more than 100 columns. One call of pandas takes longer than a loop over such a column.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -4,8 +4,6 @@ This is checked first, because a mean over only the seeds that finished can misl
 (`Runs.plan`), from the store or an archive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any

@@ -4,8 +4,6 @@ Importers store these facts in the plan, under the names of the fields. A sweep 
 Comparisons and views read `Runs.declared`, and treat all runs alike.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds out from a table of runs which rewards their methods use by default with a reward function."""
 
-from __future__ import annotations
-
 import pandas as pd
 
 from minrl.trainer.config.choices import Baseline, Normalize, Objective, Reward, Sign

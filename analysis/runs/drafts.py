@@ -3,8 +3,6 @@
 minrl gives no test, verdict or text for a paper from a draft, because the interpretation may be wrong.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The named evaluations that runs have besides their planned one."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import replace
@@ -36,7 +34,7 @@ def parse_logged_evaluations(text: str | None) -> dict[str, LoggedEvaluation]:
             name: LoggedEvaluation(tuple(map(str, entry["settings"])), str(entry["fingerprint"]), entry.get("folder"))
             for name, entry in json.loads(text or "{}").items()
         }
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         return {}
 
 

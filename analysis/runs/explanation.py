@@ -1,7 +1,5 @@
 """Stores and prints the result of `minrl explain`: how the updates of variants differ at one checkpoint."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterator, Mapping

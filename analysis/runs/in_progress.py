@@ -1,7 +1,5 @@
 """Reads a sweep whose plan has changed since some of its trials finished, as after raising `trainer.steps`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

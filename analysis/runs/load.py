@@ -1,7 +1,5 @@
 """Loads the runs of one sweep from its trial folders or from an MLflow store."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace

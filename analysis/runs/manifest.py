@@ -3,8 +3,6 @@
 Names of sweeps become folders for figures and reports, so they must not lead outside.
 """
 
-from __future__ import annotations
-
 import zipfile
 import zlib
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The settings behind the names of methods that built-in claims, notebooks and the paper's figures use."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from typing import Any

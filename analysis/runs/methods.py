@@ -5,8 +5,6 @@ setting that the whole sweep shares hides no variant, but GRPO at a higher learn
 The label only chooses among variants that fit. Runs of other trainers record no such settings, and have only labels.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass

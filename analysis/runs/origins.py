@@ -1,7 +1,5 @@
 """Looks up the origin of each run, with what all runs of its sweep show about the project's files."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

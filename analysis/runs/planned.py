@@ -1,7 +1,5 @@
 """Converts planned trials to runs without metrics, to check which comparisons a sweep will allow."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ copy of the untrained model has one step, which applies to all. An id shows what
 (`classify_problem_ids`).
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 import re

@@ -1,7 +1,5 @@
 """The options for reading runs of other tools. All commands on results and `open_study` have them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 ROW_NUMBER = "row"  # in place of a column: numbers the rows that agree in everything else

@@ -1,7 +1,5 @@
 """Handles replicates: the seeds of runs and of their base models, over which means are taken."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The runs that a user has named: minrl's own, and those of other tools, which are already read."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

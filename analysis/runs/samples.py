@@ -1,7 +1,5 @@
 """Reads the responses of models in evaluations and in training, and which problems they solved, as data frames."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 import pandas as pd

@@ -1,7 +1,5 @@
 """Describes on which responses entropy and KL were measured."""
 
-from __future__ import annotations
-
 import math
 
 import pandas as pd

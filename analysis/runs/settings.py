@@ -3,8 +3,6 @@
 A part is a set of settings that always change together in a study, such as the four of dynamic sampling.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache

@@ -1,7 +1,5 @@
 """Restricts runs to one value of an axis, and removes this axis."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace

@@ -5,8 +5,6 @@ An archive stands for all of its sweeps, and ``toy.zip:paper_ablation`` for one 
 they are found by name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

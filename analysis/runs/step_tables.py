@@ -1,7 +1,5 @@
 """Reads tables that runs recorded at certain steps into one data frame, from their folders, MLflow or an archive."""
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence

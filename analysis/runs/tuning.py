@@ -1,7 +1,5 @@
 """Separates tuning from testing: runs with which `minrl tune` chose a setting would favour it in a test."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import pandas as pd

@@ -4,8 +4,6 @@ No other module of the analysis asks which release wrote runs. Baseline files an
 own readers.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -155,7 +153,7 @@ def _list_reevaluation_settings(text: str) -> tuple[str, ...]:
         asked = json.loads(text)
         problems = [] if asked["problems"] is None else [f"evaluation.final_problems={asked['problems']}"]
         return f"evaluation.final_k={asked['k']}", *problems, *map(str, asked["overrides"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return (f"unknown={text}",)
 
 

@@ -6,8 +6,6 @@ rivals. So a test must also hold after each side's luck is subtracted. `benchmar
 All functions work on the last two axes, so that simulations use the same code as real studies.
 """
 
-from __future__ import annotations
-
 from functools import cache
 
 import numpy as np

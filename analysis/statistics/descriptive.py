@@ -1,7 +1,5 @@
 """Describes curves and samples: the area under a curve, and the interquartile mean. Neither is a test."""
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import ArrayLike
 

@@ -1,7 +1,5 @@
 """Calculates main effects and interactions of switches, as weights of the cells of a two-level factorial design."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import combinations, product
 from math import prod

@@ -1,7 +1,5 @@
 """Corrects several p-values with Holm's method (Holm, 1979)."""
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import ArrayLike
 
@@ -15,6 +13,6 @@ def holm_adjust(p: ArrayLike) -> Array:
     m = p.shape[0]
     factors = np.arange(m, 0, -1, dtype=np.float64).reshape(m, *([1] * (p.ndim - 1)))
     stepped = np.minimum(1.0, np.maximum.accumulate(np.take_along_axis(p, order, axis=0) * factors, axis=0))
-    adjusted = np.empty_like(stepped)
+    adjusted: Array = np.empty_like(stepped)
     np.put_along_axis(adjusted, order, stepped, axis=0)
     return adjusted

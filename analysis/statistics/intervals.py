@@ -1,7 +1,5 @@
 """Intervals for figures and tables: Student's t for a mean over runs, Wilson's for a share of runs."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from itertools import compress

@@ -11,8 +11,6 @@ Looks that nobody has planned get the same correction, for all looks so far. The
 the error rate of all together is above 5%, but it grows far more slowly.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cache
 

@@ -12,8 +12,6 @@ on the side of the differences, and 1 on the other. The interval is then a singl
 tie by chance, so comparisons give them a spread first (`MeanEstimate.with_resolution`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum

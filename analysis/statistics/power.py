@@ -5,8 +5,6 @@ when 27 are needed, it suggests anything from 10 to 90 (Hoenig and Heisey, 2001)
 roughly. Callers therefore also use its upper bound.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 

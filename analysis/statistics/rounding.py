@@ -4,8 +4,6 @@ With 30 problems, one more correct answer in each seed is written as 0.0333, 0.0
 for a spread near 0, and give a star that the exact fractions do not get.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from minrl.analysis.statistics.means import ALPHA, TIE_TOLERANCE, Array

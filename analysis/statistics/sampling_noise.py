@@ -3,8 +3,6 @@
 The binomial variance is an upper limit: problems that are always or never solved add no noise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

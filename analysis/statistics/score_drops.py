@@ -3,8 +3,6 @@
 A fall counts if it is large in three ways: compared with the level, with the scale of the score, and with the noise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cache
 from math import ceil

@@ -1,7 +1,5 @@
 """Estimates which share one mean difference is of another, with Fieller's interval (1954)."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 
@@ -43,5 +41,7 @@ def estimate_share(at_zero: MeanEstimate, between: MeanEstimate, at_one: MeanEst
     """
     first, middle, last = (as_float(estimate.se) ** 2 for estimate in (at_zero, between, at_one))
     variance = max(0.0, ((1 - share) * first + share * last - middle) / (share * (1 - share)))
-    whole = MeanEstimate(at_zero.mean - at_one.mean, np.sqrt(variance), between.df, between.n, between.looks)
+    whole = MeanEstimate(
+        at_zero.mean - at_one.mean, np.asarray(np.sqrt(variance)), between.df, between.n, between.looks
+    )
     return ShareEstimate(at_zero.unchecked, whole, (first + variance - last) / 2)

@@ -1,7 +1,5 @@
 """Tests whether differences are too skewed for a t test (D'Agostino's test of skewness, Biometrika 57, 1970)."""
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import ArrayLike
 from scipy.special import ndtri

@@ -1,7 +1,5 @@
 """A cubic spline like `scipy.interpolate.CubicSpline`, whose import would take a sixth of `minrl claims`' time."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from minrl.analysis.statistics.means import Array

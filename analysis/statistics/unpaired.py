@@ -1,7 +1,5 @@
 """Compares the means of independent samples, for runs that form no pairs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

@@ -18,8 +18,6 @@ var(interaction) + var(noise). The caller knows the noise from the responses.
 Errors that are clustered by problem and paired by model follow Miller (arXiv 2411.00640).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

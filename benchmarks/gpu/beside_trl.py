@@ -4,8 +4,6 @@
 bfloat16 with float32 weights. TRL comes from MINRL_TRL_PYTHON or this environment.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import sys

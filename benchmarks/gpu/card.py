@@ -1,20 +1,15 @@
 """Shared by all parts: arguments, the results file, and measuring time, operations and memory on a device."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import time
 from collections.abc import Callable
 from pathlib import Path
 from statistics import median
-from typing import TypeVar
 
 import torch
 
 from minrl.trainer.config.accelerators import ACCELERATORS
-
-T = TypeVar("T")
 
 
 class JsonResultWriter:
@@ -48,7 +43,7 @@ def synchronize(device: str) -> None:
         torch.cuda.synchronize()
 
 
-def time_call(work: Callable[[], T], device: str) -> tuple[float, T]:
+def time_call[T](work: Callable[[], T], device: str) -> tuple[float, T]:
     """The wall time until the device has finished, and the result of `work`."""
     synchronize(device)
     start = time.perf_counter()

@@ -1,7 +1,5 @@
 """Measures a step of scale tiny on the GPU with DeepSpeed and vLLM, if they are installed."""
 
-from __future__ import annotations
-
 import importlib.util
 import subprocess
 import tempfile

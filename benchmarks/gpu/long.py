@@ -8,8 +8,6 @@ comparison there are responses of exactly 2,048 tokens, where nothing is padded,
 performance. Finally, minrl's sampler is measured with these lengths.
 """
 
-from __future__ import annotations
-
 import inspect
 import random
 from itertools import pairwise

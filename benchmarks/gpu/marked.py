@@ -1,7 +1,5 @@
 """Runs the tests marked `gpu`. Stores how many passed, failed and were skipped, and the first lines of failures."""
 
-from __future__ import annotations
-
 import importlib.util
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Writes docs/studies/gpu_benchmarks.md from the results of `make gpu-report`. Needs only Python."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

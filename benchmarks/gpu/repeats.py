@@ -5,8 +5,6 @@ deterministic algorithms (including the cuBLAS workspace that they need). The mo
 time.
 """
 
-from __future__ import annotations
-
 import os
 from statistics import median
 

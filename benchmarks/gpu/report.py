@@ -9,8 +9,6 @@ after each part. If you stop the script, you keep all results so far. Missing pa
 unpacked into a temporary folder for this run.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

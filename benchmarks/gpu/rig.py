@@ -1,7 +1,5 @@
 """Builds policy, reference model, engine and sampler with random weights for a given shape, without Hydra."""
 
-from __future__ import annotations
-
 import copy
 import random
 from collections.abc import Sequence

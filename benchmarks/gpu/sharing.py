@@ -1,7 +1,5 @@
 """Measures a sweep of 4 variants x 3 seeds on one GPU: its total time, and a step compared with a single trial's."""
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import subprocess

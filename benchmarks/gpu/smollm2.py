@@ -4,12 +4,9 @@
 on a GPU.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from statistics import median
-from typing import TypeVar
 
 from benchmarks.gpu.card import (
     JsonResultWriter,
@@ -23,7 +20,6 @@ from benchmarks.gpu.card import (
 from benchmarks.gpu.rig import SMOLLM2, TINY, BenchmarkTrainer, build_benchmark_trainer, count_update_flops
 from minrl.trainer.rollout import Group
 
-T = TypeVar("T")
 PROMPTS, LENGTH, ROUNDS = 32, 128, 5
 
 
@@ -35,7 +31,7 @@ def measure_phases(
     peaks: dict[str, float] = {}
     groups: list[Group] = []
 
-    def time_phase(phase: str, work: Callable[[], T]) -> T:
+    def time_phase[T](phase: str, work: Callable[[], T]) -> T:
         reset_peak_memory(device)
         seconds, result = time_call(work, device)
         seconds_by_phase[phase].append(seconds)

@@ -5,8 +5,6 @@ losses also depend on the optimizer's earlier updates. Gradients are compared on
 step turns a rounding error in a gradient near zero into a full step, which changes all later gradients.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -4,8 +4,6 @@ It has the same versions of torch and transformers as this environment, so that 
 first and separately, because it needs the build for this machine, and later packages must not replace it.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -5,8 +5,6 @@
 RESPONSES comes from `benchmarks.peer.check`. Prints one line of JSON with the loss and gradient norm of each update.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import sys

@@ -1,7 +1,5 @@
 """Measures the processor and wall time of a process by phase, and its peak memory."""
 
-from __future__ import annotations
-
 import resource
 import time
 from pathlib import Path
@@ -54,7 +52,7 @@ def peak_memory_mib(cuda: bool) -> float:
     try:
         lines = Path("/proc/self/status").read_text().splitlines()
         return int(next(line for line in lines if line.startswith("VmHWM")).split()[1]) / 1024
-    except (OSError, StopIteration):
+    except OSError, StopIteration:
         return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
 
 

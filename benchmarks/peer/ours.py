@@ -5,8 +5,6 @@
 WORK is a file with `StepWorkload`. The sampler is `native`.
 """
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 from pathlib import Path

@@ -5,8 +5,6 @@
 FOLDER has the `StepWorkload` as work.json, and gets scores.json. Evaluations use transformers' `generate`.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Sequence

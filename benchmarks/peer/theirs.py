@@ -8,8 +8,6 @@ old and reference log-probabilities from before the first update, and AdamW with
 checkpointing, logging and saving are off.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import tempfile

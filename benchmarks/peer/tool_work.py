@@ -1,7 +1,5 @@
 """A task with a search tool, and a model whose weights make it call the tool with any sampler."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Sequence

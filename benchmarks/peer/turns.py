@@ -4,8 +4,6 @@ A process starts a round when it reads a line, and answers with one line of JSON
 so that a machine that slows down affects all of them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

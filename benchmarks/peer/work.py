@@ -1,7 +1,5 @@
 """Describes the work that both programs do: model, task and sizes. Needs no Hydra, which TRL's environment lacks."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

@@ -1,7 +1,5 @@
 """ASDiv with long answers, for a model that is not fine-tuned."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

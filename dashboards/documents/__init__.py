@@ -4,8 +4,6 @@ A document is a function of the shown sweeps and some parameters. The live page 
 an exported page contains them. Name and parameters form the address: ``curves?metric=rollout/entropy&x=step``.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """The current verdicts on claims, in the words and units of `minrl claims`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

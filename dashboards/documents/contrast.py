@@ -1,7 +1,5 @@
 """Compares two variants: their different settings, and their results."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from minrl.analysis.compare.contrast import (

@@ -1,7 +1,5 @@
 """Curves of a metric: means of variants with their bands, single runs, and differences from one variant."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

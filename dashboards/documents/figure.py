@@ -1,7 +1,5 @@
 """The figures of `minrl figures`, in Plotly's format."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

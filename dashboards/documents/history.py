@@ -1,7 +1,5 @@
 """The sweeps of the runs folder, with their notes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from statistics import fmean
 from typing import Any

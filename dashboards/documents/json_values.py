@@ -1,7 +1,5 @@
 """Converts numbers and text for JSON."""
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

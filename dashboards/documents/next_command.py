@@ -1,7 +1,5 @@
 """The command that follows, resumes or extends the sweep that the page shows."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

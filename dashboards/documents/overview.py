@@ -1,7 +1,5 @@
 """An overview of the runs: variants with their colours, sections of metrics, and the models and tasks."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Defines the panels of the page and their order: first those that compare variants, then training health."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Writes the Python call that opens the runs of the page."""
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """The responses of models to the same problems, for each variant."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
@@ -134,7 +132,7 @@ def _format_prompt(row: Mapping[Any, Any]) -> str:
         return str(row["prompt"])
     try:
         before = [f"{message['role']}: {message['content']}" for message in json.loads(earlier)]
-    except (ValueError, TypeError, KeyError):  # an archive can contain anything
+    except ValueError, TypeError, KeyError:  # an archive can contain anything
         before = [earlier]
     return "\n\n".join([*before, f"user: {row['prompt']}"])
 
@@ -163,7 +161,7 @@ def _parse_turns(recorded: object) -> list[dict[str, Any]]:
         return []
     try:
         return [_serialize_turn(turn) for turn in json.loads(recorded)]
-    except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
+    except ValueError, TypeError, KeyError, OverflowError, RecursionError:
         return [{"text": recorded, "forced": "", "tokens": 0, "calls": [], "reply": None}]
 
 

@@ -1,7 +1,5 @@
 """Reads the sweeps that a page shows, and reads them again while they run."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """The settings in which variants differ, with the code and machines that were used."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 

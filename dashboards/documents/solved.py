@@ -1,7 +1,5 @@
 """Which held-out problems a variant solves in each evaluation, and which of them have changed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import lru_cache
 from typing import Any

@@ -1,7 +1,5 @@
 """The view Result: the description of the result that all views share, with a dot for each run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict
 from functools import lru_cache

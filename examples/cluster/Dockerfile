@@ -1,6 +1,6 @@
 # The image of all nodes, with or without GPUs. In a clone:
 #   docker build -f examples/cluster/Dockerfile -t registry.example/minrl:0.1 .
-FROM python:3.11-slim
+FROM python:3.14-slim
 
 # DeepSpeed, and Triton for vLLM, compile code on their first start; KubeRay asks with wget whether a node is well.
 RUN apt-get update && apt-get install -y --no-install-recommends g++ wget && rm -rf /var/lib/apt/lists/*

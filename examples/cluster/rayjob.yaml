@@ -13,7 +13,7 @@ spec:
   ttlSecondsAfterFinished: 60
   backoffLimit: 2  # a cluster whose head has died, or a trial that has failed: another cluster resumes from the storage
   rayClusterSpec:
-    rayVersion: 2.60.0
+    rayVersion: 2.61.0
     authOptions: {mode: token}  # Ray 2.61 does not start without a token, which KubeRay creates
     headGroupSpec:
       rayStartParams: {}

@@ -1,7 +1,5 @@
 """Converts arguments of Python functions to what the same options of commands give."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path

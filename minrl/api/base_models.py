@@ -1,7 +1,5 @@
 """`minrl base`: trains a base model as a trial would, and evaluates it like any other model."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

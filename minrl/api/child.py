@@ -4,8 +4,6 @@ The process prints through the caller's streams, which a notebook shows. It rece
 a command after SIGTERM if the caller ends first.
 """
 
-from __future__ import annotations
-
 import codecs
 import copyreg
 import importlib

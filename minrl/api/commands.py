@@ -3,8 +3,6 @@
 Unlike `open_study`, they read only the metrics that they need, and find mistakes before they read any run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Prints the result of `minrl compare`. The details and the figure are imported only if they are asked for."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path

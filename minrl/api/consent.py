@@ -4,8 +4,6 @@
 the command runs. They run if trials in the runs folder have run the same code, or if the user agrees.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`minrl dashboard`: serves the dashboard until Ctrl-C."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

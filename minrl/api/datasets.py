@@ -1,7 +1,5 @@
 """`minrl data prepare`: prepares one dataset, or all those of a sweep."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The methods of `Study` that compute curves, and draw one figure."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace

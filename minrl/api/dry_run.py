@@ -1,7 +1,5 @@
 """Prints the results of `minrl sweep --dry-run`. Writes nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 

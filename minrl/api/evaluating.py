@@ -1,7 +1,5 @@
 """Evaluates a model in this process, for the command and for the process that `minrl.evaluate` starts."""
 
-from __future__ import annotations
-
 import json
 import sys
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """`explain`: compares the updates of a sweep's variants at one checkpoint."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -1,7 +1,5 @@
 """`minrl export`: writes runs to an archive, and prints what it holds."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

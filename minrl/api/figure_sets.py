@@ -1,7 +1,5 @@
 """The methods of `Study` that draw several figures, and write them to a folder."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

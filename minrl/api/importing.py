@@ -1,7 +1,5 @@
 """`minrl import`: stores the runs of other tools as a study, and prints how they were read."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from pathlib import Path

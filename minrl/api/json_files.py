@@ -1,7 +1,5 @@
 """Results as the JSON that commands print with `--json`."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`minrl literature`: tests the claims of all built-in papers, and writes one page."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from minrl.analysis.claims.literature import evaluate_paper_claims

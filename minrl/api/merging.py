@@ -1,7 +1,5 @@
 """`minrl model merge`: merges saved LoRA adapters into their base model."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from minrl.core.errors import ConfigError

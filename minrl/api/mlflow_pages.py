@@ -1,7 +1,5 @@
 """Writes the pages of a sweep's run in MLflow. The imports wait for the sweep's end, because they take a second."""
 
-from __future__ import annotations
-
 from html import escape
 from pathlib import Path
 

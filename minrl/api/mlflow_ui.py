@@ -1,7 +1,5 @@
 """`minrl ui`: opens a sweep in MLflow. A local store first gets what it lacks of the sweep or archive."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from functools import partial

@@ -287,5 +287,5 @@ def _write_parquet(frame: pd.DataFrame, file: Path) -> str:
 def _fits_parquet(column: pd.Series[Any]) -> bool:
     try:
         return not pa.types.is_nested(pa.array(column, from_pandas=True).type)
-    except (pa.ArrowException, OverflowError):
+    except pa.ArrowException, OverflowError:
         return False

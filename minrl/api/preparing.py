@@ -1,7 +1,5 @@
 """What comes before a sweep, from Python: its file, its data and its rehearsal."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`Publication`: the table, the methods and the summary of one comparison, as texts and as files."""
 
-from __future__ import annotations
-
 import logging
 import os
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """`minrl reevaluate`: submits a sweep again with a further named evaluation, and trains nothing."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from dataclasses import replace

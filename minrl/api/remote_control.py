@@ -1,7 +1,5 @@
 """Submits, follows and stops sweeps that other processes run. Ray's client is imported only for a cluster."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 

@@ -1,7 +1,5 @@
 """`minrl doctor`: frees disk space, and lists or repairs the faults of a runs folder and its MLflow store."""
 
-from __future__ import annotations
-
 from itertools import chain
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`minrl report`: writes the dashboard to a file, and can store that in MLflow."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

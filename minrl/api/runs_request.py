@@ -1,7 +1,5 @@
 """Finds and reads runs, with the same notes and warnings for commands and Python."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Converts settings that are given in Python to ``key=value``, and finds the custom code that they name."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -1,7 +1,5 @@
 """Results that notebooks show as HTML."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from html import escape, unescape
 from typing import NoReturn, Self

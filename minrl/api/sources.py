@@ -284,7 +284,7 @@ def _is_sweep_folder(folder: Path) -> bool:
         return True
     try:
         trials = read_json(folder / PLAN_FILE).get("trials")
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return False
     return isinstance(trials, list) and all(isinstance(trial, dict) and "trial_id" in trial for trial in trials)
 

@@ -1,7 +1,5 @@
 """The new folders of `minrl init` and `minrl.init`: the notebooks, the examples, the manual, an archive's project."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Iterable
 from importlib.util import find_spec

@@ -1,7 +1,5 @@
 """Prints the results of `minrl status`, which come from the trials' folders and from Slurm."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass

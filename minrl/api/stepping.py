@@ -1,7 +1,5 @@
 """`open_step`: a real training step in the caller's process, for trying a method on one batch."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from typing import Any, Self

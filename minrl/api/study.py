@@ -3,8 +3,6 @@
 Its methods that compare, test claims and draw are in `comparing`, `claim_tests`, `drawing` and `figure_sets`.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterable, Sequence
 from html import escape

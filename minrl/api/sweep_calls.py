@@ -1,7 +1,5 @@
 """`sweep` and `tune` for Python. Each runs the function of its command in a new process."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Iterable, Mapping, Sequence

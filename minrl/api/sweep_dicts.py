@@ -1,7 +1,5 @@
 """Writes a sweep that is given as a dict to a sweep file."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Runs a sweep in this process, for commands and for the process that `minrl.sweep` starts."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from contextlib import AbstractContextManager

@@ -1,7 +1,5 @@
 """`train` and `evaluate` for Python. Each runs the function of its command in a new process."""
 
-from __future__ import annotations
-
 import json
 import os
 import tempfile

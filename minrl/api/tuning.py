@@ -1,7 +1,5 @@
 """Runs a tuning in this process, for `minrl tune` and for the process that `minrl.tune` starts."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The command `minrl audit`."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 from typing import Annotated

@@ -1,7 +1,5 @@
 """The command `minrl base`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from minrl.cli.options import Overrides, RunsDir

@@ -1,7 +1,5 @@
 """The command `minrl data prepare`, which converts datasets to problems for training and evaluation."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

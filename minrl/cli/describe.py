@@ -1,7 +1,5 @@
 """The command `minrl describe`."""
 
-from __future__ import annotations
-
 import json
 from enum import StrEnum
 from pathlib import Path

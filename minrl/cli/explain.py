@@ -1,7 +1,5 @@
 """The command `minrl explain`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The command `minrl figures`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Ends a command that writes its results only at its end, after Ctrl-C."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 Invalid input ends with one line on stderr and exit code 2.
 """
 
-from __future__ import annotations
-
 import errno
 import gc
 import importlib
@@ -242,7 +240,7 @@ def _explain_import_errors() -> Iterator[None]:
     """Names a broken package behind an error of transformers, which only says which of its own modules has failed."""
     try:
         yield
-    except (ImportError, OSError):
+    except ImportError, OSError:
         if "transformers" in sys.modules:
             from minrl.trainer.config.torch_packages import check_torch_packages
 

@@ -1,7 +1,5 @@
 """`minrl model`: downloads a model before it is needed, and merges a LoRA adapter."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

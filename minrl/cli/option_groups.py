@@ -3,21 +3,17 @@
 If the class has a `heading`, help lists its options under it.
 """
 
-from __future__ import annotations
-
 import copy
 import inspect
 from collections.abc import Callable
 from dataclasses import fields, is_dataclass
 from functools import wraps
-from typing import Annotated, Any, TypeVar, get_args, get_type_hints
-
-Result = TypeVar("Result")
+from typing import Annotated, Any, get_args, get_type_hints
 
 _PARAMETER_KIND = inspect.Parameter.POSITIONAL_OR_KEYWORD
 
 
-def with_option_groups(command: Callable[..., Result]) -> Callable[..., Result]:
+def with_option_groups[Result](command: Callable[..., Result]) -> Callable[..., Result]:
     """Shows Typer the fields of each parameter that is a dataclass, and passes their values as that dataclass."""
     declared = inspect.signature(command, eval_str=True).parameters
     groups: dict[str, Any] = {

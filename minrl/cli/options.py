@@ -1,7 +1,5 @@
 """Arguments, options and groups of options that several commands share."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The command `minrl report`, which writes the dashboard to a file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The options that select runs and values, which the commands on results share."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated, ClassVar
 

@@ -1,7 +1,5 @@
 """`minrl submit --slurm`: reads the options of `minrl sweep`, which `minrl submit` only passes on to a Ray cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

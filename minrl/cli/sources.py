@@ -68,9 +68,9 @@ class LogImportOptions:
         """Converts these options. The columns in `metrics` (--metric) are read as metrics, whatever their names."""
         from minrl.analysis.runs.read_options import ReadOptions
 
-        return ReadOptions(
-            **options_to_kwargs(self) | {"axes": tuple(self.axes or ()), "metrics": tuple(metrics or ())}
-        )
+        options = options_to_kwargs(self)
+        options |= {"axes": tuple(self.axes or ()), "metrics": tuple(metrics or ())}
+        return ReadOptions(**options)
 
 
 def _print_help_with_logs(context: typer.Context, is_requested: bool | None) -> None:

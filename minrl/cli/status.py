@@ -1,7 +1,5 @@
 """The commands `minrl status` and `minrl note`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

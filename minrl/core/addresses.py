@@ -1,7 +1,5 @@
 """Builds, parses and redacts MLflow tracking URIs."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tells GNU's C library when to return freed memory to the system. With other C libraries, this does nothing."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 

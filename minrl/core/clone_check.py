@@ -1,7 +1,5 @@
 """Detects a copied clone, in which minrl would run other files than those that the user edits."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

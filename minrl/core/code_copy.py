@@ -3,8 +3,6 @@
 A module keeps the path of its original file, so it still finds the data next to it.
 """
 
-from __future__ import annotations
-
 import linecache
 import os
 import sys

@@ -1,7 +1,5 @@
 """Writes suggested commands so that they work as printed: with minrl's path, and with the user's runs folder."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

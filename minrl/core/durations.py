@@ -1,7 +1,5 @@
 """Formats durations for display."""
 
-from __future__ import annotations
-
 
 def format_clock(seconds: float) -> str:
     """Formats seconds as ``0:07``, ``12:30`` or ``3:05:00``, for a running timer."""

@@ -1,7 +1,5 @@
 """Decodes users' text, which must be UTF-8."""
 
-from __future__ import annotations
-
 import re
 
 from minrl.core.errors import ConfigError

@@ -3,8 +3,6 @@
 `core.terminal` does the same for terminal output.
 """
 
-from __future__ import annotations
-
 import html
 import re
 import zlib

@@ -1,7 +1,5 @@
 """Measures the disk space of files and folders."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path

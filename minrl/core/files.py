@@ -3,8 +3,6 @@
 Some JSON files have a checksum, because disks can return other bytes than were written.
 """
 
-from __future__ import annotations
-
 import errno
 import itertools
 import json
@@ -39,7 +37,7 @@ def parse_user_path(text: str | Path, name: str) -> Path:
     try:
         path = Path(text).expanduser()
         with suppress(FileNotFoundError, NotADirectoryError, ValueError):
-            path.stat()  # `exists` hides all errors since Python 3.14
+            path.stat()  # `exists` hides all errors
     except (OSError, RuntimeError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error).rstrip(".")
         raise ConfigError(f"{name}={str(text)[:80]} is no path: {reason}") from error

@@ -1,7 +1,5 @@
 """Keeps Python's garbage collector from scanning the million objects of PyTorch, transformers and vLLM."""
 
-from __future__ import annotations
-
 import atexit
 import gc
 import sys

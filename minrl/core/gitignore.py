@@ -1,7 +1,5 @@
 """Keeps a new runs folder out of the user's repository, as pytest and uv do with their folders."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from pathlib import Path

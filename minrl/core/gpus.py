@@ -4,8 +4,6 @@ A GPU's id is its UUID, because numbers depend on who counts: nvidia-smi goes by
 fastest GPU, and Slurm may count the GPUs of each job from 0.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

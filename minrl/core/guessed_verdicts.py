@@ -3,8 +3,6 @@
 Such runs log `keys.GUESSED_VERDICTS`. Their result is the mean score (`minrl.core.run_score`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from minrl.core import keys

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 CHECKOUT = Path(__file__).parents[2]
 DISTRIBUTIONS = ("minrl", "minrl-skinny")
 FULL_EXTRA = "full"  # the extra of minrl-skinny
+FULL_PYTHON = (3, 14)  # the newest for which all packages of that extra have a build
 
 
 def installed_version() -> str | None:
@@ -47,12 +48,15 @@ def require_full_install(feature: str, in_new_environment: bool = False) -> None
     """
     if is_skinny_install():
         note = "" if sys.platform == "linux" else ", which runs only on Linux"
-        if in_new_environment:
+        is_too_new = sys.version_info[:2] > FULL_PYTHON
+        if in_new_environment or is_too_new:
+            version = ".".join(map(str, FULL_PYTHON))
+            reason = f"because Ray needs Python {version}" if is_too_new else "so that your trainer keeps its packages"
+            python = f"python{version}" if is_too_new else shlex.quote(sys.executable)
             source = shlex.join(_pip_source_arguments(_find_minrl_distribution(), FULL_EXTRA) or ["PATH_OF_MINRL"])
             raise MissingError(
-                f"{feature} needs the full installation{note}. Run it from a new environment, so that your trainer "
-                f"keeps its packages: {shlex.quote(sys.executable)} -m venv minrl-env && "
-                f"minrl-env/bin/pip install {source}"
+                f"{feature} needs the full installation{note}. Run it from a new environment, {reason}: "
+                f"{python} -m venv minrl-env && minrl-env/bin/pip install {source}"
             )
         raise MissingError(f"{feature} needs the full installation{note}: {format_extra_install_command(FULL_EXTRA)}")
 

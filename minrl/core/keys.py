@@ -4,8 +4,6 @@ A metric that could not be measured is missing in its step, never zero. Names ha
 a prefix of another, and none has a character that MLflow rejects.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Size limits for input files, far above usual sizes. docs/reference/import.md lists them."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Locks on files, which end with the process that holds them. Some network file systems have none, or local ones."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os
@@ -132,7 +130,7 @@ def is_locked(path: Path, owner_pid: int) -> bool | None:
                 return False
     except BlockingIOError:
         return True
-    except (FileNotFoundError, PermissionError):
+    except FileNotFoundError, PermissionError:
         pass
     return None
 

@@ -1,7 +1,5 @@
 """Masks keys, tokens, passwords and logins in everything that leaves the runs folder."""
 
-from __future__ import annotations
-
 import ast
 import hashlib
 import json
@@ -9,10 +7,8 @@ import re
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from functools import lru_cache
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from urllib.parse import quote, quote_plus, unquote, unquote_plus
-
-T = TypeVar("T")
 
 MASK = "MASKED"  # a plain word in YAML, in overrides, in the shell and in Markdown
 _MIN_KNOWN_LENGTH = 3  # a shorter secret would match any text
@@ -55,7 +51,7 @@ _ITEM = re.compile(r"(?<![^\s\[{,:\"'])[^\s\[\]{},:\"']+(?![^\s\]},\"']|[\"']?\s
 _Replace = Callable[[str], str]
 
 
-def mask_secrets(value: T, name: str = "", *, known: Collection[str] = (), only_quoted: bool = False) -> T:
+def mask_secrets[T](value: T, name: str = "", *, known: Collection[str] = (), only_quoted: bool = False) -> T:
     """`value` with `MASK` for each secret in it. It may be a text, or nested lists and mappings, such as a plan.
 
     name: the setting that has this value.

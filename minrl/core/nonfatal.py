@@ -3,8 +3,6 @@
 Put estimates and displays into `warn_on_error`. Keep checks, exit codes and all that trials need outside of it.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading
@@ -12,11 +10,10 @@ import traceback
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, redirect_stderr, redirect_stdout, suppress
 from types import TracebackType
-from typing import IO, Any, TextIO, TypeVar, cast
+from typing import IO, Any, TextIO, cast
 
 from minrl.core.errors import ConfigError, MachineError, truncate_message
 
-T = TypeVar("T")
 STRICT_VARIABLE = "MINRL_STRICT"  # if it is 1, bugs in estimates and displays raise. The tests set it
 
 _reported: set[str] = set()  # the parts that have failed, and the causes
@@ -54,7 +51,7 @@ class _WarnOnError(AbstractContextManager[None, bool]):
 
 
 @contextmanager
-def open_display(part: str, create: Callable[[], AbstractContextManager[T]]) -> Iterator[T | None]:
+def open_display[T](part: str, create: Callable[[], AbstractContextManager[T]]) -> Iterator[T | None]:
     """Opens and closes a display with `warn_on_error`, and yields None if it cannot open. Errors of the block raise."""
     stack, display = ExitStack(), None
     with warn_on_error(part):

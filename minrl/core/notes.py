@@ -1,7 +1,5 @@
 """Prints notes that would otherwise repeat for each trial, step or file."""
 
-from __future__ import annotations
-
 import sys
 
 _printed: set[str] = set()

@@ -3,8 +3,6 @@
 The hash of each file is kept in the user's cache folder, so that minrl adds no files to the folder of a paper.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import os

@@ -1,7 +1,5 @@
 """Where minrl's own code is, and how settings name it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 PACKAGES = ("trainer", "sweeps", "analysis", "dashboards")  # at the top of a checkout, and inside the package

@@ -1,7 +1,5 @@
 """Reads stored pickles, which give the fields of a dataclass by position, after the class has gained fields."""
 
-from __future__ import annotations
-
 import inspect
 import pickle
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Runs child processes, and finds out whether a process has ended."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Repeats a call in a background thread."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from typing import Self

@@ -8,8 +8,6 @@ that of the last weights. Without a final evaluation, it is the mean of the held
 steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from math import isfinite, isnan

@@ -4,8 +4,6 @@ A schema's ``title`` describes its valid values, and completes the sentence "KEY
 the innermost value that has a title. Use a list of types instead of ``anyOf``, which would hide that place.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache

@@ -4,8 +4,6 @@ Every source of randomness uses ``derive_seed(run_seed, "purpose", step)``. So a
 the same seed, draws the same numbers for the same purpose at the same step.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable

@@ -6,8 +6,6 @@ all processes that it has started. So processes that a step needs until its end 
 `block_scheduler_signals`.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

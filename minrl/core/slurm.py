@@ -1,18 +1,13 @@
 """Calls Slurm's commands, and reads which job this process belongs to."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from minrl.core.errors import MachineError
-
-T = TypeVar("T")
 
 COMMAND_TIMEOUT_S = 120.0
 RETRY_INTERVAL_S = 2.0
@@ -144,7 +139,7 @@ def run_slurm_command(arguments: Sequence[str], variables: Mapping[str, str] | N
     return result.stdout
 
 
-def repeat_while_busy(call: Callable[[], T], patience_s: float = USER_PATIENCE_S) -> T:
+def repeat_while_busy[T](call: Callable[[], T], patience_s: float = USER_PATIENCE_S) -> T:
     """Repeats a call after a `SlurmBusyError`, for so long. It must do no harm if it takes effect twice."""
     deadline = time.monotonic() + patience_s
     while True:

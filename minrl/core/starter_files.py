@@ -4,8 +4,6 @@ A checkout has them in their folders, and a wheel in one JSON file. The build ru
 the standard library.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

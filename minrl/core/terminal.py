@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sized
 from contextlib import contextmanager, nullcontext
 from functools import cache
 from types import TracebackType
-from typing import IO, TYPE_CHECKING, Any, TypeVar
+from typing import IO, TYPE_CHECKING, Any
 
 from minrl.core.nonfatal import is_output_protected, warn_on_error
 
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from rich.segment import Segment
     from rich.text import Text
 
-T = TypeVar("T")
 ProgressCallback = Callable[[int, int], None]  # arguments: how many are done, of how many
 
 _CONTROL_CHARS = r"\r(?!\n)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u200e\u200f\u202a-\u202e\u2066-\u2069\ud800-\udfff]"
@@ -55,7 +54,8 @@ def open_console(**options: Any) -> Console:
     It reads no markup and no emoji codes, because a folder may be named ``runs [old]``, and a variant ``a:b:c``. It
     does not colour numbers and paths by itself.
     """
-    return _console_class()(**{"markup": False, "emoji": False, "highlight": False} | options)
+    options = {"markup": False, "emoji": False, "highlight": False} | options
+    return _console_class()(**options)
 
 
 @cache
@@ -145,7 +145,7 @@ def progress_bar(description: str) -> Iterator[ProgressCallback]:
         yield lambda done, total: bar.update(task, completed=done, total=total, far=f"{done:,} of {total:,}")
 
 
-def with_progress_bar(items: Iterable[T], description: str, total: int | None = None) -> Iterator[T]:
+def with_progress_bar[T](items: Iterable[T], description: str, total: int | None = None) -> Iterator[T]:
     """Yields the items, and shows the progress with `progress_bar`. `total` is their number if they have no length."""
     num_items = len(items) if isinstance(items, Sized) else total
     with progress_bar(description) as report:

@@ -4,8 +4,6 @@ YAML is read with the core schema of version 1.2. PyYAML reads version 1.1, wher
 is false and ``1e-6`` is text.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re
@@ -196,7 +194,7 @@ class _Yaml12Loader(yaml.SafeLoader):
         self._length, self._depth = len(text), 0
         self._sizes: dict[int, tuple[int, int]] = {}  # by the id of a finished list or mapping: levels, values
 
-    def compose_node(self, parent: Any, index: Any) -> yaml.Node | None:
+    def compose_node(self, parent: Any, index: Any) -> yaml.Node:
         """Checks the limits. An alias counts as all that it stands for, because a few aliases can make billions."""
         line = self.peek_event().start_mark.line + 1  # type: ignore[no-untyped-call]
         if self._depth > MAX_NESTING:
@@ -218,11 +216,10 @@ class _Yaml12Loader(yaml.SafeLoader):
             self._sizes[id(node)] = levels, values
         return node
 
-    def resolve(self, kind: type[yaml.Node], value: Any, implicit: Any) -> str:
+    def resolve(self, kind: Any, value: Any, implicit: Any) -> str:
         if kind is yaml.ScalarNode and implicit[0]:  # without quotes
             return "tag:yaml.org,2002:merge" if value == "<<" else _PLAIN_TAG
-        tag: str = super().resolve(kind, value, implicit)  # type: ignore[no-untyped-call]
-        return tag
+        return super().resolve(kind, value, implicit)
 
     def compose_mapping_node(self, anchor: Any) -> yaml.MappingNode:
         node = super().compose_mapping_node(anchor)

@@ -1,7 +1,5 @@
 """Applies the scale, seeds, variants and settings of a command line to a sweep. Writes nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any

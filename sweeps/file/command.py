@@ -1,7 +1,5 @@
 """Checks a sweep file's keys for custom trainers: `command` and those that need it."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

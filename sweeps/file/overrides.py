@@ -1,7 +1,5 @@
 """Writes values as overrides, so that they are read back unchanged."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -3,8 +3,6 @@
 The table in docs/reference/sweeps.md and the schema for editors are generated from `SWEEP_KEYS`.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from minrl.core.schemas import DIALECT, Schema, mapping_with_keys

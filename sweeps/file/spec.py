@@ -1,7 +1,5 @@
 """Reads and checks sweep files. Writes nothing."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Collection, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Converts the values of a sweep file, such as times and prices, once they fit its schema."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Writes a changed sweep as an ordinary sweep file."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Asks before running the command of a sweep file, because the file may come from someone else."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -17,8 +17,6 @@ command. Both adopt orphans, so a process that leaves its session stays their de
 imported, because each trial starts a guard.
 """
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import os

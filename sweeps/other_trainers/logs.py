@@ -1,7 +1,5 @@
 """Reads the metrics that a custom trainer has logged so far, by step and with minrl's names."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ The command runs as written, unless the user has edited one of them. The submitt
 a hidden name next to the original, so that it finds the same modules and files.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

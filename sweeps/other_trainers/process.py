@@ -1,7 +1,5 @@
 """Starts the command of a custom trainer with what docs/reference/custom_trainers.md promises it, and stops it."""
 
-from __future__ import annotations
-
 import os
 import random
 import re

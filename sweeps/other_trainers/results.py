@@ -1,7 +1,5 @@
 """Reads what the command `evaluate` has written, and records it as the trial's final evaluation."""
 
-from __future__ import annotations
-
 import logging
 import math
 import re

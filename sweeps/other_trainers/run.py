@@ -1,7 +1,5 @@
 """Runs a trial that a custom command trains: starts the command, records its metrics, and stops it on request."""
 
-from __future__ import annotations
-
 import logging
 import os
 import signal
@@ -69,7 +67,7 @@ class CommandError(RuntimeError):
 
 def run_custom_trainer(
     config: TrialConfig, identity: TrialIdentity, path: Path, stdout_file: Path, tracking: MlflowTarget | None
-) -> Generator[TrialStatus, None, None]:
+) -> Generator[TrialStatus]:
     """Runs a trial's command until it ends, and yields the trial's status repeatedly.
 
     All output goes to `stdout_file`. An interrupted trial continues with the command `resume`. It starts again if there
@@ -139,7 +137,7 @@ def _restart_from_scratch(
     stdout_file: Path,
     tracking: MlflowTarget | None,
     report_phase: Callable[[str], None],
-) -> Generator[TrialStatus, None, None]:
+) -> Generator[TrialStatus]:
     """Starts from the beginning. If this fails at once too, the checkpoints were not the cause, and are put back."""
     path = record.path
     backup_dir = _abandon_attempt(path, "the trial starts again, because `resume` has failed")
@@ -190,9 +188,7 @@ class _TrainerAttempt:
             self._has_trained = False
         self._last_output = 0, time.monotonic()  # the size of the output, and when it last grew
 
-    def run(
-        self, report_phase: Callable[[str], None], end: EarlyStop | None = None
-    ) -> Generator[TrialStatus, None, None]:
+    def run(self, report_phase: Callable[[str], None], end: EarlyStop | None = None) -> Generator[TrialStatus]:
         """Yields until the commands have ended. Raises an error if one failed. end: of the training, if it is over."""
         if end is not None:
             _record_training_end(self._record, end)

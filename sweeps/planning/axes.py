@@ -3,8 +3,6 @@
 A shared axis applies only where its setting is used. The other trials would be equal at all values, so they train once.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Mapping, Sequence
 

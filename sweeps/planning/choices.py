@@ -1,7 +1,5 @@
 """What a user decides about a sweep's trials, besides writing its file."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Copies the code of trials when a sweep is submitted, and switches a process to such a copy."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ A file that the trainer writes can be named in the same way. So a trial that has
 that it started with are the same, except for outputs (`trainer.records.file_changes`).
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

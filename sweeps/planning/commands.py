@@ -1,7 +1,5 @@
 """Creates the configurations of trials that a custom command trains."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace

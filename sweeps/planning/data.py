@@ -1,7 +1,5 @@
 """Prepares all datasets that a sweep needs, from the Hub or from local copies."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Compares the origins of a sweep's trials with the project as it is now, and accepts edits as harmless."""
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Finds out before training whether a sweep's evaluations allow a test at equal generated tokens."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterator, Sequence
 

@@ -4,8 +4,6 @@ The sweep keeps the overrides that it has planned, also for new seeds and varian
 evaluation, and the same training rows, which depend on the held-out sets.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

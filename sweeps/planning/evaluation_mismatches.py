@@ -1,7 +1,5 @@
 """Finds out before training whether a sweep's trials would be evaluated differently."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from minrl.core.values import format_scalar, join_truncated

@@ -1,7 +1,5 @@
 """Plans a sweep's named evaluations: checks their settings, and finds the questions that trials have trained on."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext

@@ -1,7 +1,5 @@
 """Step 1 of a sweep: turns its file into the trials that should exist, with their settings and copies of code."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace

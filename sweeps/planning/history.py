@@ -1,7 +1,5 @@
 """What a sweep's folder has from earlier submissions, as plain data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace

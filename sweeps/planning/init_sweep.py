@@ -1,7 +1,5 @@
 """Starts a study: writes its sweep file, and prints its cost, what it can decide, and the next commands."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from dataclasses import replace

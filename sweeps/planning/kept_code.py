@@ -1,7 +1,5 @@
 """Chooses the variants that stay on the code of an earlier submission, for ``--keep-code``."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads the state of each trial from a sweep's plan and the trials' folders. Changes nothing."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import time
@@ -457,7 +455,7 @@ def _read_environment(record: TrialRecord) -> dict[str, Any] | None:
     """None if the trial has not started, or if the file is lost."""
     try:
         return record.environment()
-    except (FileNotFoundError, DamagedError):
+    except FileNotFoundError, DamagedError:
         return None
 
 

@@ -3,8 +3,6 @@
 Those that the sweep does not set are shown as comments. As overrides, they would stop following the scale and LoRA.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from minrl.core.values import format_scalar

@@ -3,8 +3,6 @@
 So running a sweep again, undoing an edit or renaming a variant trains nothing again.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence

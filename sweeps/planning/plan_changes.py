@@ -1,7 +1,5 @@
 """Describes what a submission keeps, adds, continues, trains again and retires, with the reasons and the steps."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections import Counter, defaultdict

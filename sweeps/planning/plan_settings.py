@@ -1,7 +1,5 @@
 """The entry ``settings`` of a plan: the complete settings and the inputs with which its trials were submitted."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

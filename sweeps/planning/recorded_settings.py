@@ -4,8 +4,6 @@ A release may change a default or a preset. The plan has the complete settings o
 submission's file again shows which of them today's release would choose differently.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress

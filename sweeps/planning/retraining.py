@@ -4,8 +4,6 @@ Each such trial gets a new id that no other sweep or archive has, and the former
 retrainings, so a former trial never comes back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any

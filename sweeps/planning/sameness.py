@@ -4,8 +4,6 @@ Before it, `recorded_settings` gives the planned trial the sweep's defaults, and
 it, `matching` chooses among the same trials by their steps, and rejects those that cannot continue.
 """
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator, Mapping
 from contextlib import suppress

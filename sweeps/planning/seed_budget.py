@@ -1,7 +1,5 @@
 """Chooses the seeds of a sweep for a budget of GPU-hours."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 Evaluations inherit the temperature and the limits of training. If these differ, a variant can win without learning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

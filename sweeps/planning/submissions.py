@@ -4,8 +4,6 @@ submissions/<number>-<random>.json   never changes; the newest has the sweep's p
 submissions/code/<hash>/<file>       each version of a file, stored once
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import os

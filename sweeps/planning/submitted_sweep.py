@@ -1,7 +1,5 @@
 """Reads a sweep and its trials back from a submission, so that it can continue without its file."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Sequence

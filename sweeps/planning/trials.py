@@ -3,8 +3,6 @@
 Trials are ordered by seed, so that a sweep that stops halfway has all variants for its first seeds.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import time

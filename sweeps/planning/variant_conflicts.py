@@ -4,8 +4,6 @@ A variant is defined by its own settings, and by the values that its presets cha
 ones, so only an axis can remove them. Presets apply before all single settings, so both can remove a preset's value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache

@@ -1,7 +1,5 @@
 """Lists the sweeps of a runs folder, newest first, with their notes and submissions."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Shows archives, and studies from `minrl import`, in `minrl status`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path

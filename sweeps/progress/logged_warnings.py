@@ -1,7 +1,5 @@
 """Applies `trainer.trial.display.no_signal` to runs that were read as data frames, from archives for example."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Saves the output of each process that runs a sweep, and reads it for `minrl logs`."""
 
-from __future__ import annotations
-
 import codecs
 import os
 import socket

@@ -4,8 +4,6 @@ If there is enough space, cells contain words, and there are columns for more me
 characters, which a legend explains. Colours only repeat what the cells say.
 """
 
-from __future__ import annotations
-
 import math
 import statistics
 import textwrap

@@ -1,7 +1,5 @@
 """Notifies users about a sweep, through a webhook or a custom command."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os

@@ -1,7 +1,5 @@
 """Writes the command that resumes a sweep which nothing runs, as after a reboot."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from contextlib import suppress

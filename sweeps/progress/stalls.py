@@ -1,7 +1,5 @@
 """Finds running trials that make no progress. It works outside their processes, and so for any cause."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -35,7 +35,7 @@ def describe_sweep(sweep: str, runs_dir: Path, uri: str | None = None) -> Brief 
 
     try:
         runs = open_source(sweep, runs_dir, uri)
-    except (ConfigError, MachineError):
+    except ConfigError, MachineError:
         return None
     return describe_runs(runs)
 
@@ -51,7 +51,7 @@ def describe_runs(runs: Runs) -> Brief | None:
         if varies_only_axes([runs]):
             runs = label_by_axes(runs)
         return describe_result(Comparisons([runs]), choose_baseline(runs))
-    except (ConfigError, MachineError):
+    except ConfigError, MachineError:
         return None
 
 

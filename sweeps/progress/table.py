@@ -1,7 +1,5 @@
 """Describes a sweep's trials in tables and lines, while it runs and after it has ended."""
 
-from __future__ import annotations
-
 import statistics
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence

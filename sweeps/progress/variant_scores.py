@@ -3,8 +3,6 @@
 It follows `Comparisons.resolve_endpoint` on the states of trials, because a live table cannot load all runs each time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from statistics import fmean
 from typing import NamedTuple

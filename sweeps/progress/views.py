@@ -1,7 +1,5 @@
 """Shows a running sweep, from its driver or another process: a live table on a terminal, otherwise plain lines."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
@@ -146,7 +144,7 @@ def load_progress_timing(sweep_dir: Path) -> dict[str, Any]:
     """The arguments of `SweepProgress` in the process that runs the sweep; empty if it has not stored any."""
     try:
         return read_checksummed_json(sweep_dir / PROGRESS_FILE)
-    except (FileNotFoundError, DamagedError):
+    except FileNotFoundError, DamagedError:
         return {}
 
 

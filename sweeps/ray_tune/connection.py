@@ -1,7 +1,5 @@
 """Starts Ray on this machine and ends all of its processes afterwards, or connects to a running cluster."""
 
-from __future__ import annotations
-
 import ipaddress
 import logging
 import math
@@ -48,7 +46,7 @@ START_ATTEMPTS = 3  # Ray gives its agents a fixed 15 s to load, too little on a
 SHUTDOWN_TIMEOUT_S = 5.0  # for workers, which check every second whether their daemon still runs
 OBJECT_STORE_BYTES = 128 * 2**20  # only the jobs' configurations are stored there
 RAY_CONSTANTS_MODULE = "ray._private.ray_constants"
-TESTED_RAY = "ray==2.60.0"
+TESTED_RAY = "ray==2.61.0"
 
 _daemons: list[psutil.Process] = []  # Ray's server and its daemon, if this process started them
 

@@ -1,7 +1,5 @@
 """Notices that Ray cannot start a process. Ray would try for ever, and give the reason only in its own log."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Chooses the job that Ray Tune gets next. Needs no Ray."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Makes sure that Ray can run a sweep before it is recorded, and handles signals while Ray runs."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext

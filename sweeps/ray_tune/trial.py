@@ -1,7 +1,5 @@
 """Runs trials under Ray Tune, each in its own process."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import astuple, replace
 from typing import Any

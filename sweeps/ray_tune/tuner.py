@@ -4,8 +4,6 @@ Tune is only used for scheduling. It stores nothing that a sweep needs: the stat
 `Searcher` hands it one job after another, so jobs can arrive while others run.
 """
 
-from __future__ import annotations
-
 import itertools
 import pickle
 import tempfile

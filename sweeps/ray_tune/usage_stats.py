@@ -5,8 +5,6 @@ Even with RAY_USAGE_STATS_ENABLED=0, a head node asks the metadata addresses of 
 the dashboard's process, which Ray starts even without a dashboard. No setting turns them off.
 """
 
-from __future__ import annotations
-
 import os
 
 from ray._private import services

@@ -1,7 +1,5 @@
 """Describes and awaits what runs a sweep: a driver, workers, or Slurm jobs."""
 
-from __future__ import annotations
-
 import math
 import signal
 import time

@@ -5,8 +5,6 @@ system. So trials on a cluster write only to their folders, and the driver write
 The driver also sends reused trials, which have no process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Shows the progress of a driver's queue, in the terminal and in the sweep's log."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Chooses the trials that a driver sends to MLflow, and ends the sweep's run there if the driver fails."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path

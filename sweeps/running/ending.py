@@ -1,7 +1,5 @@
 """Ends a sweep, whether Ray Tune or workers have run it: stores the results, and prints them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rich.console import Console

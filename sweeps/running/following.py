@@ -1,7 +1,5 @@
 """Connects a sweep with the jobs of a scheduler, which may start hours after they were queued."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

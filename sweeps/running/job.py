@@ -135,7 +135,7 @@ def _keeps_models_in_memory(config: TrialConfig) -> bool:
 
 
 @cache
-def import_trainer() -> Callable[..., Generator[TrialStatus, None, None]]:
+def import_trainer() -> Callable[..., Generator[TrialStatus]]:
     """Returns `trainer.trial.run.run_trial`. The first call takes seconds, mostly for PyTorch and transformers."""
     with freeze_imports():
         from minrl.trainer.trial.run import run_trial  # only in the trial's process, because the driver needs no torch
@@ -172,7 +172,7 @@ class TrialRunner:
             os.chdir(job.cwd)
         self._code = ExitStack()
         self._code.enter_context(read_from_copy(job.code) if job.config.program.command else run_from_copy(job.code))
-        self._statuses: Generator[TrialStatus, None, None]
+        self._statuses: Generator[TrialStatus]
         if job.config.program.command is not None:
             from minrl.sweeps.other_trainers.run import run_custom_trainer  # only here, because it needs pandas
 
@@ -187,7 +187,7 @@ class TrialRunner:
         forks = job.forks._replace(leaves_after_trunk=leaves, leaves_while_waiting=leaves and gives_way)
         self._statuses = self._train_and_evaluate(run_trial(*arguments, base=job.base, forks=forks))
 
-    def _train_and_evaluate(self, training: Generator[TrialStatus, None, None]) -> Generator[TrialStatus, None, None]:
+    def _train_and_evaluate(self, training: Generator[TrialStatus]) -> Generator[TrialStatus]:
         """Runs the `training` unless the trial has finished it, and then the named evaluations that it lacks."""
         job, record = self._job, TrialRecord(self._storage.path)
         needs_training = not self._is_only_evaluated()

@@ -4,8 +4,6 @@ This only corrects what `minrl status` shows. Another process takes a trial only
 because Slurm also gives up a node that is merely cut off.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """How many of a sweep's trials run at once on this machine, and how long they take."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from minrl.core.durations import format_duration

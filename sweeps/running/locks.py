@@ -1,7 +1,5 @@
 """Decides which process runs a sweep, and keeps submissions and the ends of runners apart."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import socket
@@ -87,7 +85,7 @@ def read_lock_holder(sweep_dir: Path) -> list[str]:
     try:
         pid, host, *marks = (sweep_dir / SWEEP_LOCK_FILE).read_text().split()
         touched_at = (sweep_dir / SWEEP_LOCK_FILE).stat().st_mtime
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return []
     is_alive = is_locked(sweep_dir / SWEEP_LOCK_FILE, int(pid)) if host == socket.gethostname() else None
     if is_alive is None:

@@ -131,4 +131,4 @@ def _list_metric_values(metrics: pd.DataFrame) -> list[LoggedMetricValue]:
     """Other tools' logs may lack timestamps."""
     times = metrics["timestamp"].to_numpy("datetime64[ms]").astype("int64").clip(0)
     columns = (metrics["key"].tolist(), metrics["step"].tolist(), times.tolist(), metrics["value"].tolist())
-    return list(map(LoggedMetricValue, *columns))
+    return list(map(LoggedMetricValue, *columns, strict=True))

@@ -1,7 +1,5 @@
 """Opens and finishes a sweep's run in MLflow, in the same way for Ray Tune, workers and `minrl sync`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress

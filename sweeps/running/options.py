@@ -1,7 +1,5 @@
 """Where and how a sweep's trials run. None of this changes which trials it has."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path

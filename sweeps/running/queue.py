@@ -1,7 +1,5 @@
 """The jobs of a runner, which is Ray Tune's driver or a worker. They follow the sweep's newest submission."""
 
-from __future__ import annotations
-
 import os
 import socket
 import time

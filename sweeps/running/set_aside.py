@@ -8,8 +8,6 @@ a trial without GPUs. An error alone does not show whose fault it is, so only a 
   Other seeds are weak evidence. So until these very trials have started, the slot gets a trial now and then.
 """
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence

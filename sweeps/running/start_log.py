@@ -1,7 +1,5 @@
 """Shares how trials began among the runners of a sweep, and with `minrl status`. Each runner writes one file."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """What a command hands to a sweep: its file, the user's choices of trials, and the options with which they run."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Step 3 of a sweep: prints what a submission changes, and adds it to the sweep's history. It trains nothing."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

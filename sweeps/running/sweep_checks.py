@@ -1,7 +1,5 @@
 """Checks the machine and the data before a sweep writes anything."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Opens MLflow for a submission. A store that fails is an error for a user's command, and a warning in a job."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Prepares the folders of a submission's trials, so that no finished work is done again."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from rich.console import Console

@@ -7,8 +7,6 @@
 ``--requeue``.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import os

@@ -1,7 +1,5 @@
 """Starts a Ray cluster on the nodes of a Slurm job, and ends it."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import signal

@@ -1,7 +1,5 @@
 """Decides at the end of a Slurm job whether the sweep needs it again, and whether it needs the waiting ones."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

@@ -4,8 +4,6 @@ A job may start hours after `sbatch`, and again after each requeue. So one `sbat
 the user had written by then. The scripts of `minrl submit` need no such rule: they have ``--follow``.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from dataclasses import dataclass

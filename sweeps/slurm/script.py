@@ -1,7 +1,5 @@
 """Writes the job script of a sweep, with the resources that its trials need."""
 
-from __future__ import annotations
-
 import hashlib
 import math
 import os

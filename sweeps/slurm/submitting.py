@@ -1,7 +1,5 @@
 """Submits a sweep on a login node: checks it, records the submission, and queues the jobs that are missing."""
 
-from __future__ import annotations
-
 import math
 import os
 import shlex
@@ -159,7 +157,7 @@ def _recall_options(
     file = _get_options_file(submission)
     try:
         earlier = read_json(file) if file.stat().st_uid == os.getuid() else {}
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         earlier = {}
     earlier_options = SbatchOptions(earlier.get("options", ()))
     lines = []

@@ -3,8 +3,6 @@
 Nothing here imports the code. But a sweep file may run the code next to it, so unpacking needs the user's consent.
 """
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Collection, Iterator, Mapping

@@ -1,7 +1,6 @@
 """Finds the planned trials that an archive of `minrl export` has, for ``--reuse``."""
 
-from __future__ import annotations
-
+import math
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -116,7 +115,7 @@ def _iter_trials(runs: Runs) -> Iterator[ArchivedTrial]:
     for row in runs.runs.to_dict("records"):
         recipe = None
         if (directory := directories.get(row["trial_id"])) in configs:
-            config, base_seed = configs[directory], row.get("model.base_seed")
+            config, base_seed = configs[directory], row.get("model.base_seed", math.nan)
             config = with_seeds(
                 config, int(row["seed"]), config.model.base_seed if pd.isna(base_seed) else int(base_seed)
             )

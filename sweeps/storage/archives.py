@@ -4,8 +4,6 @@ A restored trial has the archive's metrics, evaluations and samples. It has no w
 or trained further.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Mapping, Sequence
 from functools import cache

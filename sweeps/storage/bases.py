@@ -1,7 +1,5 @@
 """Trains the base models of a sweep, while Ray starts and the trials' processes load."""
 
-from __future__ import annotations
-
 import multiprocessing
 import signal
 import time

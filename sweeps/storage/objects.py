@@ -4,8 +4,6 @@ A trial writes to the disk of its node, and changes are sent after each step. Fi
 leaves a record in storage from which the trial can resume.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import time
@@ -15,7 +13,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from uuid import uuid4
 
 from fsspec import AbstractFileSystem
@@ -34,7 +32,6 @@ UPLOAD_ORDER = {"metrics.jsonl": 0, "status.json": 2, "trial.json": 3}
 VERSION_FIELDS = ("size", "ETag", "etag", "mtime", "LastModified", "last_modified", "updated")
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -293,7 +290,7 @@ def _format_error(error: Exception) -> str:
     return " ".join(str(error).split()) or type(error).__name__
 
 
-def _call_with_retries(request: Callable[[], T]) -> T:
+def _call_with_retries[T](request: Callable[[], T]) -> T:
     """Repeats a request until the service answers.
 
     Raises `MachineError` after `RETRY_TIMEOUT_S`, or if access is denied.

@@ -1,7 +1,5 @@
 """Finds the planned trials that another sweep in the runs folder has finished."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path

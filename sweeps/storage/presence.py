@@ -1,7 +1,5 @@
 """Tracks the workers of a sweep. Each has a subfolder with its host, its lock and a heartbeat."""
 
-from __future__ import annotations
-
 import os
 import socket
 import time

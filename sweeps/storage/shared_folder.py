@@ -3,8 +3,6 @@
 Workers coordinate through small JSON files, each in its own folder. Names are relative to the sweep's folder.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os

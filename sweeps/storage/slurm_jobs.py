@@ -7,8 +7,6 @@
 .slurm/stop/                 the last `minrl stop`
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Stops a runner, or one of its jobs. Each request is a line in a file, which the trials read before each step."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Synchronises the driver's runs folder with object storage: sends plans and base models, and fetches results."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 from pathlib import Path

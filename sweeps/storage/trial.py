@@ -1,7 +1,5 @@
 """The folder that a trial writes to: the shared runs folder, or its node's disk, which is synchronised with storage."""
 
-from __future__ import annotations
-
 import glob
 import hashlib
 import os

@@ -3,8 +3,6 @@
 The sweep copies such a trial instead of running it again, so the copy remains if the other sweep is deleted.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """A real MLflow store on SQLite with small made-up sweeps, whose numbers can be worked out by hand."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable, Mapping, Sequence

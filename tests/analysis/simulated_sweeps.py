@@ -1,7 +1,5 @@
 """Runs with exactly the variants and settings of a sweep file, and with values borrowed from paper_asdiv.zip."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import cache

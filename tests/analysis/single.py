@@ -1,7 +1,5 @@
 """Imported studies as frames, with invented numbers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

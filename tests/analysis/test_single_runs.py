@@ -1,7 +1,5 @@
 """Imported studies with one run for each variant, and metrics with any name."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """All commands on results and `open_study` open files, folders and minrl's own runs in the same way."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

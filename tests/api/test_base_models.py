@@ -1,7 +1,5 @@
 """`minrl base` evaluates its model with the settings that its trials would have."""
 
-from __future__ import annotations
-
 import pytest
 
 from minrl.api.base_models import list_evaluation_settings

@@ -1,7 +1,5 @@
 """All views compare a sweep on its finished trials, also after a change that lets these trials resume."""
 
-from __future__ import annotations
-
 import random
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The public API's docstrings are complete, and their examples run."""
 
-from __future__ import annotations
-
 import ast
 import doctest
 import inspect

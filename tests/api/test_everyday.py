@@ -1,7 +1,5 @@
 """Data, paths and settings as people have them."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What `minrl ui` opens: archives, sweep files, and sweeps that MLflow lacks or that have just started."""
 
-from __future__ import annotations
-
 import io
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Python gives what the commands on results give: from data frames, and into files."""
 
-from __future__ import annotations
-
 import json
 import logging
 from pathlib import Path

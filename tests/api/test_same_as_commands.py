@@ -1,7 +1,5 @@
 """For the same input, Python writes the files and logs the warnings of the commands."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

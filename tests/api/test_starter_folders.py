@@ -1,7 +1,5 @@
 """`minrl init notebooks`, `examples` and `docs` in a checkout. tools/package_check.py tries them from the wheel."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

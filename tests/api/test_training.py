@@ -1,7 +1,5 @@
 """Training from Python: in a process of its own, with the results and errors of the commands."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

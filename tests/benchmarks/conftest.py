@@ -1,7 +1,5 @@
 """Parts of a benchmark inside the process of the tests, where PyTorch is imported once."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from importlib import import_module

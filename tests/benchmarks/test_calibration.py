@@ -1,7 +1,5 @@
 """The protocol keeps its promises: wrong verdicts, coverage and power on simulated studies, through `decide`."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 import scipy.stats

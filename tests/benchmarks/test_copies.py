@@ -1,7 +1,5 @@
 """Copies of a recorded run are sweeps like any other."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from benchmarks.copies import write_copied_sweep

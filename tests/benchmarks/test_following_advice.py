@@ -1,7 +1,5 @@
 """The benchmark follows the advice, and counts only wrong verdicts."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from benchmarks.following_advice import SUPERIORITY_TEST, simulate_following_advice

@@ -1,7 +1,5 @@
 """Pages say what the files hold, and the pages of the repository are what their files make."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Both sides of the comparison with TRL do the same, in turns."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import sys

@@ -1,7 +1,5 @@
 """The simulation of a sweep that chooses its evaluation before the first test."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from benchmarks.precise_first import simulate_null_study, wrong_verdict_rate

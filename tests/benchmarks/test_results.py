@@ -1,7 +1,5 @@
 """What parts write is read back as it was, and summarised by medians and round by round."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from select import select

@@ -1,7 +1,5 @@
 """The archives of the planned studies have every planned trial, and the numbers that plain pandas and scipy give."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """A round of every kind that a trial meets; `make chaos` runs hundreds, and those of sweeps."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Runs as earlier releases stored them, each named by its commit; `cut_runs.py` made the archives."""
 
-from __future__ import annotations
-
 import hashlib
 import tarfile
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A checkpoint of two ranks (format 4) opens as the release that wrote it read it."""
 
-from __future__ import annotations
-
 import tarfile
 from pathlib import Path
 

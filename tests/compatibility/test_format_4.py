@@ -3,8 +3,6 @@
 To keep the sample small, finished trials have no checkpoint, and only seed 0 has its policy.
 """
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Claims files and settings of earlier releases are still read."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

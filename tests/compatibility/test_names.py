@@ -1,7 +1,5 @@
 """The names that the manual shows exist. `tests/test_documented.py` runs its examples."""
 
-from __future__ import annotations
-
 import inspect
 import pkgutil
 import re
@@ -28,7 +26,7 @@ def find_missing_names(text: str) -> list[str]:
 def _exists(name: str) -> bool:
     try:
         pkgutil.resolve_name(name)
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return False
     return True
 

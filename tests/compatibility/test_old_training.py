@@ -1,7 +1,5 @@
 """minrl keeps no old way to train. A trial that it cannot continue as it began stays readable, and can be retrained."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 

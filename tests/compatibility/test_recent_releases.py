@@ -4,8 +4,6 @@
 checkpoint, and only GRPO with seed 0 has its policy. The sweep's run in MLflow lacks its two HTML pages.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 import shutil

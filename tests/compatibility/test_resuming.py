@@ -1,7 +1,5 @@
 """Sweeps of earlier releases resume with the settings and the base model that they began with."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Every command reads the runs of earlier releases, with the numbers of the release that wrote them."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

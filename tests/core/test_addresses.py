@@ -1,7 +1,5 @@
 """Addresses open the file that they were made of, and tell nobody a password."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from urllib.parse import quote, quote_plus
 

@@ -1,7 +1,5 @@
 """Suggested commands find the runs that they are about."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

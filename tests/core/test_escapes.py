@@ -1,7 +1,5 @@
 """Odd text on every way out of the program."""
 
-from __future__ import annotations
-
 import pytest
 
 from minrl.core.escapes import escape_chat_message, escape_markdown, escape_spreadsheet_cell, safe_figure_label

@@ -1,7 +1,5 @@
 """Paths as a user writes them, for every command alike."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

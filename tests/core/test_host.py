@@ -1,7 +1,5 @@
 """Cores and memory within a container's limits."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The command that installs a package, for every way in which minrl itself can have been installed."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess
@@ -114,6 +112,16 @@ def test_skinny_install_suggests_the_full_extra(installed) -> None:
         require_full_install("minrl sweep")
     assert shlex.split(str(raised.value).partition(": ")[2]) == ["pip", "install", f"minrl-skinny[full] @ {SOURCE}"]
     assert installed_version() == "9.8.7"
+
+
+def test_a_python_without_ray_gets_a_new_environment(installed, monkeypatch) -> None:
+    installed(FROM_GIT, metadata=SKINNY.format("not-installed"))
+    needed = (Path(__file__).parents[2] / ".python-version").read_text().strip()
+    monkeypatch.setattr(installation, "sys", SimpleNamespace(**vars(sys) | {"version_info": (3, 15, 1)}))
+    with pytest.raises(MissingError, match=f"Ray needs Python {needed}") as raised:
+        require_full_install("minrl sweep")
+    command = f"python{needed} -m venv minrl-env && minrl-env/bin/pip install 'minrl-skinny[full] @ {SOURCE}'"
+    assert str(raised.value).endswith(command)
 
 
 @pytest.mark.parametrize("metadata", [METADATA, SKINNY.format("numpy")], ids=["minrl", "with the extra"])

@@ -1,7 +1,5 @@
 """Names of metrics: whatever a task calls its held-out sets, MLflow takes the key, and no two sets share one."""
 
-from __future__ import annotations
-
 import random
 
 from mlflow.utils.validation import _validate_metric_name

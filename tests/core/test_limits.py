@@ -1,7 +1,5 @@
 """Input at a limit is read, and input beyond it is rejected before it is loaded."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import zipfile

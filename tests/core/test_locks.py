@@ -1,7 +1,5 @@
 """Locks, on a file system that has them and on one that has none, such as Lustre mounted with ``noflock``."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

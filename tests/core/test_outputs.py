@@ -1,7 +1,5 @@
 """Commands replace their own files, and keep those that the user has edited."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

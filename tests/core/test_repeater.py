@@ -1,7 +1,5 @@
 """A call repeats in the background until it is stopped."""
 
-from __future__ import annotations
-
 import threading
 import time
 

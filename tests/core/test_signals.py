@@ -1,7 +1,5 @@
 """Requests to stop that arrive where Python would drop them."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """One table in all its forms. Text from users stays text in each."""
 
-from __future__ import annotations
-
 import csv
 import io
 

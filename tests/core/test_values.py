@@ -1,7 +1,5 @@
 """One value has one text, however it was written, and two points of a sweep never share their names."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import random

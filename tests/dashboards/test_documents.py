@@ -1,7 +1,5 @@
 """What the page is told, of real runs: the numbers are those that a notebook has."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What `minrl report` rejects before it writes a file. `test_page.py` opens a report in a browser."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The server speaks to this machine alone, and loads nothing from elsewhere."""
 
-from __future__ import annotations
-
 import re
 import signal
 from concurrent.futures import ThreadPoolExecutor, as_completed

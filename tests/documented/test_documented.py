@@ -1,7 +1,5 @@
 """What docs/ generate is what the code, and its commands, say today."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

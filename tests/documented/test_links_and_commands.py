@@ -1,7 +1,5 @@
 """Links of the pages lead somewhere, and their commands are ones that minrl takes."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import tomllib

@@ -1,7 +1,5 @@
 """A random model with the proportions and the files of Qwen2.5-Math-7B."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import torch

@@ -28,8 +28,6 @@ Cannot be scaled, so not tested:
   imports, which do not shrink with the model. Scaled limits would fail on a busy machine.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """In miniature, the paper's algorithms train on two ranks as they do in one process. `-s` prints the differences."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from importlib.util import find_spec

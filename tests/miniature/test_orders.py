@@ -4,8 +4,6 @@ ZeRO-3 predicts each pass from earlier ones, so an operation can fail because of
 all triples of operations, and with them all pairs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import closing
 from copy import deepcopy

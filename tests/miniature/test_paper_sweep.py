@@ -1,7 +1,5 @@
 """The miniature of `paper_qwen_7b` as a sweep: Ray Tune, ZeRO-3 in bfloat16 on two ranks, vLLM and MLflow."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import time

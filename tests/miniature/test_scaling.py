@@ -1,7 +1,5 @@
 """The listed thresholds are the real ones, and the scaled ones reach each rank."""
 
-from __future__ import annotations
-
 import inspect
 from contextlib import closing
 from importlib import import_module

@@ -1,7 +1,5 @@
 """Whole trials of PPO and DPO on two ranks. No other test's engine may be open, because a process can have only one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from importlib.util import find_spec

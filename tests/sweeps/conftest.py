@@ -4,8 +4,6 @@ Only a new process starts Ray (`minrl_process`, `start`). Most tests need no Ray
 the trials of a sweep in this process; with `recorded_here` it only writes their records (`tests.sweeps.without_ray`).
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

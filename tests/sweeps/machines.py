@@ -4,8 +4,6 @@ What a machine has in common with the others is the file system alone, which sta
 kept in object storage work on a disk of its own. Needs root.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

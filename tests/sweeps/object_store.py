@@ -3,8 +3,6 @@
 Its packages stay out of the tests' process: vLLM's CPU build does not start where Flask has been imported.
 """
 
-from __future__ import annotations
-
 import logging
 import subprocess
 import sys

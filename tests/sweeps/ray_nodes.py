@@ -1,7 +1,5 @@
 """Nodes of a real Ray cluster on this host, each with processes of its own."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Compares the trials of two runs of the same sweep, and a sweep with its copy in MLflow."""
 
-from __future__ import annotations
-
 from collections import Counter
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Custom tasks under which a test can look at a sweep while it runs. They delay only trials in their own process."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The advice of `minrl sweep`, `compare` and `claims` does what it promises when a user follows it."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

@@ -6,8 +6,6 @@ Files and command lines are made up, most of them from a good one with something
 --dry-run` itself. MINRL_CASES=1500 tries that many; what they have found is in `test_found_by_anything.py`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json

@@ -1,7 +1,5 @@
 """What `test_anything.py` has found: sweep files that were planned or ended in a traceback, and what is said now."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """git ignores a new runs folder, and never a folder with the user's files."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A sweep that was stopped or killed in the middle ends, by the same command, with the bits of an undisturbed one."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

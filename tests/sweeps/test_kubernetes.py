@@ -1,7 +1,5 @@
 """The manifest of examples/cluster: its pods against Kubernetes' schema, the rest against KubeRay's."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from pathlib import Path

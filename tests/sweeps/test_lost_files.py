@@ -4,8 +4,6 @@ Each sweep has one finished trial, and one that is interrupted after a checkpoin
 seed chooses, and the thorough tests apply each harm.
 """
 
-from __future__ import annotations
-
 import builtins
 import errno
 import hashlib

@@ -1,7 +1,5 @@
 """A machine that dies takes no trial with it: real Ray on three of them, each with a network and a name of its own."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """No evaluation replaces another, and different ones are not tested against each other, in any source."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from io import StringIO
 

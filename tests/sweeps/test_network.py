@@ -1,7 +1,5 @@
 """Commands contact no host that the user has not named. Each runs in a network namespace that no packet can leave."""
 
-from __future__ import annotations
-
 import sys
 from importlib.util import find_spec
 from pathlib import Path

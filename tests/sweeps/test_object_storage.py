@@ -1,7 +1,5 @@
 """Sweeps whose nodes share no folder: what a trial has done lies in object storage, and goes on anywhere."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Named evaluations are jobs of a sweep: from its file, from an edit of its overrides, and from `minrl reevaluate`."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The results of a submitted sweep come from its folders, with and without MLflow. Nothing is trained."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

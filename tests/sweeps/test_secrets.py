@@ -1,7 +1,5 @@
 """An invented key in each kind of setting reaches no output, also not inside Parquet, SQLite or a compressed page."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import io

@@ -1,7 +1,5 @@
 """A cluster whose shared folder is as some are: without locks, and with files that are replaced while they are read."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A signal to all processes kills the subprocess of a reward function. The resumed trial equals an undisturbed one."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Callable

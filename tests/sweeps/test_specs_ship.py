@@ -1,7 +1,5 @@
 """Every shipped sweep file expands, to the trials that its figure or claim needs, and is bound to no scale."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

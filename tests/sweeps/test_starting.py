@@ -1,7 +1,5 @@
 """A sweep that is stopped while it starts leaves no process behind."""
 
-from __future__ import annotations
-
 import json
 import signal
 import time

@@ -1,7 +1,5 @@
 """Real sweeps of second-long trials, under real Ray, mirrored into a real SQLite store."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Callable, Sequence

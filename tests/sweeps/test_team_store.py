@@ -1,7 +1,5 @@
 """Several projects share one MLflow store. A shell script is their trainer."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import zipfile

@@ -1,7 +1,5 @@
 """vLLM under real Ray: on a CPU one process runs trial after trial, and starts and ends an engine for each."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from importlib.util import find_spec
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Workers that run a custom trainer, which starts at once: on several nodes, and when its processes die."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from collections.abc import Callable

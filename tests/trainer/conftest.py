@@ -1,7 +1,5 @@
 """A task, a base model and groups of responses small enough for tests to use them by the dozen."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 `trainer.engines.distributed.launch.LocalLauncher` starts each as a program, which imports them for seconds.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager

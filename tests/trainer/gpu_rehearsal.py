@@ -1,7 +1,5 @@
 """Rehearses the GPU scales with a small model, for the tests on real GPUs and on simulated ones."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

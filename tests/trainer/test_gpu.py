@@ -1,7 +1,5 @@
 """The trainer on a CUDA device, against itself on the CPU. `make test-gpu` runs these."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from pathlib import Path

@@ -3,8 +3,6 @@
 The parts answer at once and remember what they were given; each moves a clock of the test's by seconds of its own.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -217,7 +215,9 @@ def test_a_step_samples_scores_once_and_hands_the_weights_over_after_its_last_up
         *("updating 1 of 2", "updating 2 of 2"),
     ]
     for number, (mini, scores, algorithm, _) in enumerate(stage.updates):
-        assert all(map(torch.equal, scores.logprobs, stage.scored[0].logprobs)), "of before the first update"
+        assert all(map(torch.equal, scores.logprobs, stage.scored[0].logprobs, strict=True)), (
+            "of before the first update"
+        )
         assert algorithm is config.algorithm
         assert mini.all_lengths == ((1, 2, 3, 4), (5, 6, 7, 8))[number]
 

@@ -1,7 +1,5 @@
 """Whole trials that train adapters: resumed, and with a policy that every command can read."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Other packages' remarks do not get into what a command prints."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Sampling at another temperature: sampler and trainer use one distribution, and evaluations have their own."""
 
-from __future__ import annotations
-
 import copy
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Whole trials with vLLM on the CPU: they learn, go on after an interruption, and end where the hand-over fails."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from importlib.util import find_spec
 from pathlib import Path

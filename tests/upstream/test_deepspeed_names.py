@@ -1,7 +1,5 @@
 """The private names of DeepSpeed that minrl uses. tests/trainer/engines shows that they work."""
 
-from __future__ import annotations
-
 import inspect
 
 import pytest

@@ -1,7 +1,5 @@
 """What minrl works around in latex2sympy2_extended, the parser of Math-Verify."""
 
-from __future__ import annotations
-
 import pytest
 
 pytestmark = pytest.mark.upstream

@@ -1,7 +1,5 @@
 """What minrl assumes of MLflow's database."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What minrl works around in plotly.js."""
 
-from __future__ import annotations
-
 import pytest
 
 pytestmark = pytest.mark.upstream

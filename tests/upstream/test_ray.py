@@ -1,7 +1,5 @@
 """What minrl works around in Ray. Each Ray runs in a process of its own."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import os

@@ -1,7 +1,5 @@
 """What minrl works around in reasoning-gym: datasets that `gym_audit.json` excludes."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """What minrl works around in safetensors."""
 
-from __future__ import annotations
-
 import os
 import stat
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The private names and the faults of PyTorch that minrl depends on."""
 
-from __future__ import annotations
-
 import pytest
 
 pytestmark = pytest.mark.upstream
@@ -39,12 +37,9 @@ def test_a_group_is_only_in_the_tables_that_minrl_swaps() -> None:
         dist.destroy_process_group()
 
 
-def test_the_linker_gets_the_library_path_without_quotes(tmp_path, monkeypatch) -> None:
+def test_the_linker_gets_the_library_path_without_quotes(monkeypatch) -> None:
     """Workaround: trainer/models/linker_path.py."""
-    from torch._inductor.cpp_builder import BuildOptionsBase, CppBuilder
     from torch.utils import cpp_extension
 
     monkeypatch.setattr(cpp_extension, "TORCH_LIB_PATH", "/My Projects")
     assert "-L/My Projects" in cpp_extension._prepare_ldflags([], False, False, False, False)
-    options = BuildOptionsBase(compiler="g++", libraries_dirs=cpp_extension.library_paths())
-    assert " -L/My Projects" in CppBuilder("small", "small.cpp", options, str(tmp_path)).get_command_line()

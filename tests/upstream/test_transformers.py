@@ -1,7 +1,5 @@
 """What minrl works around in transformers."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What minrl works around in verifiers."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

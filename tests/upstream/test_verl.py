@@ -4,8 +4,6 @@ Needs `pip install --no-deps verl==0.9.1`; for the other sweep, MINIMAL_RL names
 Install verl in a separate environment: with it, tests that fork a command fail to import `tests.command`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

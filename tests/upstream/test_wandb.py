@@ -1,7 +1,5 @@
 """`minrl import wandb:ENTITY/PROJECT` with W&B's client and a simulated server. Needs `pip install wandb`."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

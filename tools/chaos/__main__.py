@@ -9,8 +9,6 @@ stays as it is. A failed round's folder is kept.
 Nothing is touched but what the rounds start themselves. `--page` puts the table between the marks of that page.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

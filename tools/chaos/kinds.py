@@ -1,7 +1,5 @@
 """What is done to a run: each kind disturbs one, at a random moment, and leaves the rest to the same command."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -1,7 +1,5 @@
 """A folder in which one run is disturbed, and what an undisturbed one came to."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """One round: a run is disturbed, the same command is given again, and what it comes to is compared."""
 
-from __future__ import annotations
-
 import random
 import shutil
 import time

@@ -8,8 +8,6 @@
 - A ``console`` block has commands with their output (`sessions`). `make guides` also runs those that train.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import io

@@ -1,7 +1,5 @@
 """Every algorithm preset with the parts in which its settings differ from GRPO's."""
 
-from __future__ import annotations
-
 import inspect
 
 from minrl.trainer.algorithm.custom_functions import CustomFunction, load_advantage_function, load_loss_function

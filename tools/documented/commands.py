@@ -1,7 +1,5 @@
 """Every command with its summary, as `minrl --help` has them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

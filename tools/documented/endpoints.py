@@ -1,7 +1,5 @@
 """What claims can be tested on."""
 
-from __future__ import annotations
-
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS
 from tools.documented.texts import format_table

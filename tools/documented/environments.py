@@ -1,7 +1,5 @@
 """Which datasets of reasoning-gym can be used, as the audit has found."""
 
-from __future__ import annotations
-
 from minrl.trainer.tasks.environments.gym_audit import load_gym_audit
 from tools.documented.texts import format_table
 

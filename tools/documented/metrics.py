@@ -1,7 +1,5 @@
 """Every metric, by section."""
 
-from __future__ import annotations
-
 from minrl.core import keys
 from minrl.trainer.config.metrics import LENGTH_KEYS_BY_VERDICT
 from tools.documented.texts import format_table, read_attribute_docstrings

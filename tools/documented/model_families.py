@@ -1,7 +1,5 @@
 """The manual's table of model families, from what the tests require of each."""
 
-from __future__ import annotations
-
 import runpy
 from pathlib import Path
 

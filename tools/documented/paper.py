@@ -1,7 +1,5 @@
 """The manual's table on the paper's statements, from the included runs."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from benchmarks.ablations_asdiv import ENTROPY, format_ratio, last_quarter_means

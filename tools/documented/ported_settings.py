@@ -1,7 +1,5 @@
 """The settings of TRL and verl."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from minrl.trainer.config.ported_settings import TRL_SETTINGS, VERL_SETTINGS, PortedSetting

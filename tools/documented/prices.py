@@ -1,7 +1,5 @@
 """The table of prices in docs/guides/paper.md, from the forecast that `minrl init` prints."""
 
-from __future__ import annotations
-
 from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.sweeps.planning.estimate.totals import forecast_sweep_totals

@@ -9,8 +9,6 @@ All commands of a page run in order, in a copy of examples/. A comment before a 
   left out.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

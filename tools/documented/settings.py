@@ -1,7 +1,5 @@
 """Every setting of a trial, and every preset but the algorithms'."""
 
-from __future__ import annotations
-
 import enum
 import inspect
 from collections.abc import Iterator

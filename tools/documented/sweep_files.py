@@ -1,7 +1,5 @@
 """The keys of sweep files and study files."""
 
-from __future__ import annotations
-
 from minrl.extras.imports.study_file import description
 from minrl.sweeps.file.schema import REQUIRED_KEYS, SWEEP_KEYS
 from tools.documented.texts import format_table

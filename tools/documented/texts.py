@@ -1,7 +1,5 @@
 """The text below a setting, a value or a metric in the source, which Python itself throws away."""
 
-from __future__ import annotations
-
 import ast
 import re
 from functools import cache

@@ -7,14 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from minrl.trainer.rollout import Group, Verdict
 
 if TYPE_CHECKING:
     from torch import Tensor
 
-Function = TypeVar("Function", bound=Callable[..., Any])
 # The decorators below set these attributes.
 COMPARES_RESPONSES_ATTR = "compares_responses"
 NEEDS_GREEDY_ATTR = "needs_greedy"
@@ -80,7 +79,7 @@ class LossInputs:
     mask: Tensor
 
 
-def compares_responses(function: Function) -> Function:
+def compares_responses[Function: Callable[..., Any]](function: Function) -> Function:
     """Marks a loss function in which one response's loss depends on other responses.
 
     The function then gets the whole mini-batch at once, for any number of GPUs. This costs one more forward pass.
@@ -101,7 +100,7 @@ def compares_responses(function: Function) -> Function:
     return function
 
 
-def needs_greedy(function: Function) -> Function:
+def needs_greedy[Function: Callable[..., Any]](function: Function) -> Function:
     """Marks an advantage function that reads `AdvantageInputs.greedy_reward`.
 
     minrl then samples one greedy response for each problem.

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from itertools import compress
 from math import sqrt
 from statistics import fmean, stdev
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive_seed
@@ -29,7 +29,6 @@ from minrl.trainer.rollout import Group, Verdict
 if TYPE_CHECKING:
     from torch import Tensor
 
-T = TypeVar("T")
 
 NO_SCORES_HINT = (
     "its task returns only verdicts: set algorithm.reward=pm1, or give a custom task a `threshold` for scores"
@@ -132,7 +131,7 @@ def _drop_unscored(group: Group) -> Group:
 def _reinsert_unscored(scored: GroupAdvantages, group: Group, has_penalties: bool) -> GroupAdvantages:
     """Extends the advantages of the scored responses to the whole group. Unscored responses are not kept."""
 
-    def fill_gaps(values: Sequence[T], missing: T) -> tuple[T, ...]:
+    def fill_gaps[T](values: Sequence[T], missing: T) -> tuple[T, ...]:
         remaining = iter(values)
         return tuple(missing if i in group.unscored else next(remaining) for i in range(len(group.verdicts)))
 

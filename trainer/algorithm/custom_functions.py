@@ -1,7 +1,5 @@
 """Loads the functions that settings such as `algorithm.loss` name, with their parameters."""
 
-from __future__ import annotations
-
 import copy
 import dis
 import inspect

@@ -1,7 +1,5 @@
 """Checks what a custom loss returns: one loss per token, and metrics to log."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass

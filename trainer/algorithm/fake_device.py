@@ -4,8 +4,6 @@ All tensors stay on the CPU. The storage of a tensor is marked if the tensor was
 created there, or was computed from marked ones. Backward passes and compiled code are not seen.
 """
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ Worked example with gamma = lambda = 1: reward 1 and values (0.25, 0.5, 0.75) gi
 are the reward minus the value, and returns (1, 1, 1).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

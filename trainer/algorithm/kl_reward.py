@@ -8,8 +8,6 @@ Worked example with beta = 0.1 and log pi_old - log ref = (1, -0.5, 2): the pena
 the reward by 0.25.
 """
 
-from __future__ import annotations
-
 from torch import Tensor
 
 from minrl.trainer.config import AlgorithmConfig

@@ -5,8 +5,6 @@ from the aggregation mode and its denominator. A micro-batch then only sums its 
 depend on how a mini-batch is split.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 

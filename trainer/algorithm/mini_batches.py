@@ -3,8 +3,6 @@
 This order gives all variants of a seed the same prompts in each update, and the same number of updates.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ from each step's own samples; that is why the method is called iterative. `train
 computes their loss.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Tests custom functions on a tiny batch before a trial starts, so that mistakes are found at once."""
 
-from __future__ import annotations
-
 import inspect
 import sys
 import sysconfig
@@ -13,7 +11,7 @@ from functools import partial
 from itertools import dropwhile
 from pathlib import Path
 from textwrap import shorten
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 from torch import Tensor
@@ -44,8 +42,6 @@ _LEARNS_CACHE: dict[tuple[Callable[..., Any], str], bool] = {}  # by function an
 
 _BUILT_IN_METRICS = {value for value in vars(keys).values() if isinstance(value, str)} - {keys.ACTOR_PG_CLIPFRAC}
 _LIBRARY_PATHS = (str(Path(__file__).parent), str(Path(torch.__file__).parents[1]), sysconfig.get_path("stdlib"), "<")
-
-Result = TypeVar("Result")
 
 
 def check_custom_functions(algorithm: AlgorithmConfig, sizes: Iterable[int], on_gpu: bool = False) -> list[str]:
@@ -267,7 +263,7 @@ def _make_test_group(correct: int, n: int) -> Group:
     return Group(problem, rollouts, verdicts, (1.0,) * correct + (0.0,) * (n - correct))
 
 
-def _call_reporting_errors(function: CustomFunction, call: Callable[[], Result], context: str = "") -> Result:
+def _call_reporting_errors[Result](function: CustomFunction, call: Callable[[], Result], context: str = "") -> Result:
     """Returns the result of `call`. An error becomes a one-line `ConfigError` with its location in the user's file.
 
     `context` describes the inputs if there are several kinds.

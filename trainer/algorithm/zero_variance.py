@@ -7,8 +7,6 @@ H_k - H_t) if all are wrong.
 Worked example with alpha = 0.1 and entropies (0, 2, 0.5): (0, 0.2, 0.05) if correct, (-0.2, 0, -0.15) if wrong.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

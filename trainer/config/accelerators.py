@@ -1,7 +1,5 @@
 """The specifications of GPU types, and machines with such GPUs."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

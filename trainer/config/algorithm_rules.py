@@ -1,7 +1,5 @@
 """Finds algorithm settings without a meaning, and says what to set instead."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ Between double quotes, YAML and Python read ``\boxed`` as a backspace and "oxed"
 ``\n`` as two characters.
 """
 
-from __future__ import annotations
-
 import re
 
 from minrl.core.errors import ConfigError

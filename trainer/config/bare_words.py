@@ -1,7 +1,5 @@
 """Rejects words such as ``None`` and ``no`` without quotes. They look like values, but would be read as text."""
 
-from __future__ import annotations
-
 from minrl.core.errors import ConfigError
 
 BARE_WORDS = {"none": "null", "nil": "null", "no": "false", "off": "false", "yes": "true", "on": "true"}

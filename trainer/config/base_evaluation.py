@@ -1,7 +1,5 @@
 """Which trials can share the final evaluation of their base model."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Any
 

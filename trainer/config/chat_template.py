@@ -4,8 +4,6 @@ A configuration holds the template's text, not its path. So an edit makes anothe
 other machine needs the file.
 """
 
-from __future__ import annotations
-
 from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path
 

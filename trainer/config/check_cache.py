@@ -4,8 +4,6 @@ A result is used again only with the same inputs, machine, packages and code of 
 checks its model and data again without this cache.
 """
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import os
@@ -15,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import cast
 
 from minrl.core import files
 from minrl.core.errors import DamagedError
@@ -23,10 +21,8 @@ from minrl.core.errors import DamagedError
 MAX_RESULTS = 500
 MAX_HASHED_BYTES = 64 * 2**20  # larger files are weights, for which the size and the times stand in
 
-Result = TypeVar("Result")
 
-
-def run_cached_check(name: str, inputs: Iterable[object], check: Callable[[], Result]) -> Result:
+def run_cached_check[Result](name: str, inputs: Iterable[object], check: Callable[[], Result]) -> Result:
     """Returns the result of `check`, which must be JSON. The `repr` of the `inputs` must show all that it reads."""
     folder = find_results_folder()
     if folder is None:

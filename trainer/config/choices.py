@@ -3,8 +3,6 @@
 A member's name equals its value, because Hydra reads the name and files contain the value.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 # Metadata of settings that change how a trial runs, not what it learns. If only such settings change, the trial

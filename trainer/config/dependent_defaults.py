@@ -57,6 +57,6 @@ def _is_saved_toy(path: str) -> bool:
     """Whether this is a folder with a model as small as the toys, such as the policy of a toy trial."""
     try:
         sizes = read_json(parse_user_path(path, "model.path") / "config.json")
-    except (OSError, ValueError):  # a name on the Hub, or a mistake that the check of the model reports
+    except OSError, ValueError:  # a name on the Hub, or a mistake that the check of the model reports
         return False
     return any(isinstance(sizes.get(key), int) and sizes[key] < least for key, least in MIN_PRETRAINED_SIZES.items())

@@ -4,8 +4,6 @@ A CPU trial must not use a GPU of its machine. It would share the GPU with all o
 although its id means float32, and resume a checkpoint from a CPU.
 """
 
-from __future__ import annotations
-
 import importlib
 import logging
 import os

@@ -3,8 +3,6 @@
 Each call of a sampler waits for its longest response, so a few spare groups cost less than another call.
 """
 
-from __future__ import annotations
-
 import math
 
 MARGIN_STDS = 3.0  # standard deviations: about one round in a thousand still lacks groups

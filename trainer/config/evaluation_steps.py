@@ -1,7 +1,5 @@
 """After which steps a trial evaluates its policy."""
 
-from __future__ import annotations
-
 from minrl.core.keys import LATE_SHARE
 from minrl.trainer.config.schema import TrialConfig
 

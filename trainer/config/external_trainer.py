@@ -1,7 +1,5 @@
 """A training command that runs instead of minrl's trainer."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

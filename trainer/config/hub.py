@@ -4,8 +4,6 @@ A busy Hub is asked again, and one that cannot be reached is not. The client's o
 cases. Its package is imported when it is needed.
 """
 
-from __future__ import annotations
-
 import atexit
 import logging
 import re
@@ -17,12 +15,11 @@ from functools import cache, partial
 from http import HTTPStatus
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Literal, TypeVar
+from typing import Literal
 
 from minrl.core.errors import MissingError, first_error_line
 from minrl.core.files import read_json
 
-T = TypeVar("T")
 TIMEOUT_S = 5.0
 FIRST_RETRY_S = 1.0  # each further wait is twice as long, or as long as the Hub asks
 CHECK_PATIENCE_S = 20.0  # how long a check repeats its request to a busy Hub
@@ -54,7 +51,7 @@ def is_hub_model(model: str) -> bool:
     return is_hub_name(split_revision(model)[0])
 
 
-def _retry_while_busy(request: Callable[[], T], name: str, patience_s: float) -> T:
+def _retry_while_busy[T](request: Callable[[], T], name: str, patience_s: float) -> T:
     """Repeats a request for `name` while the Hub is busy, for up to `patience_s`. Then raises its last error."""
     now = time.monotonic()
     has_just_given_up = name in _gave_up_at and now - _gave_up_at[name] < CHECK_PATIENCE_S
@@ -108,7 +105,7 @@ def why_not_on_hub(kind: Literal["models", "datasets"], name: str) -> str | None
         return None
     except errors.GatedRepoError:
         return f"the {noun} needs permission: ask for it on the {noun}'s page on {hub}, and set HF_TOKEN to your token"
-    except (errors.RepositoryNotFoundError, errors.HFValidationError):
+    except errors.RepositoryNotFoundError, errors.HFValidationError:
         return f"{hub} has no such public {noun}: check the name, or set HF_TOKEN if it needs access"
     except errors.HfHubHTTPError as error:
         status = error.response.status_code
@@ -147,7 +144,7 @@ def _is_completely_cached(name: str) -> bool:
         return False
     try:
         has_template = "chat_template" in read_json(folder / "tokenizer_config.json")
-    except (OSError, ValueError):  # the loader reports a corrupted file
+    except OSError, ValueError:  # the loader reports a corrupted file
         return False
     # If one of these files is missing, loaders continue without a message.
     optional_files = ["generation_config.json", *([] if has_template else ["chat_template.jinja"])]
@@ -159,7 +156,7 @@ def _has_all_weights(folder: Path) -> bool:
     index = folder / "model.safetensors.index.json"
     try:
         files = set(read_json(index)["weight_map"].values()) if index.exists() else {"model.safetensors"}
-    except (OSError, ValueError, KeyError):  # the loader reports a corrupted file
+    except OSError, ValueError, KeyError:  # the loader reports a corrupted file
         return False
     return all((folder / file).is_file() for file in files)
 
@@ -172,7 +169,7 @@ def _may_be_on_hub(snapshot: Path, file: str) -> bool:
     repository, commit = snapshot.parents[1], snapshot.name
     try:
         return file in read_json(repository / "trees" / f"{commit}.json")["files"]
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return not (repository / ".no_exist" / commit / file).exists()
 
 

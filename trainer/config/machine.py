@@ -3,8 +3,6 @@
 This is separate from `validate`, because a configuration can also be checked on a machine that cannot run it.
 """
 
-from __future__ import annotations
-
 import shlex
 import shutil
 from collections.abc import Iterator, Sequence

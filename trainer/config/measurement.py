@@ -3,8 +3,6 @@
 Sweeps compare these records before they train, and comparisons before they test. Both pass settings as text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from enum import Enum, auto
 from fnmatch import fnmatchcase

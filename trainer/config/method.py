@@ -1,7 +1,5 @@
 """Checks the settings of other models, of the optimizer, and of the start from another trial."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from minrl.core.errors import did_you_mean

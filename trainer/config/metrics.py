@@ -1,7 +1,5 @@
 """Checks names of metrics before anything has run."""
 
-from __future__ import annotations
-
 import re
 
 from minrl.core import keys

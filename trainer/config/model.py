@@ -1,7 +1,5 @@
 """Settings of the model that trials start from. The reference is generated from the text below each field."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 The hints for unknown keys and the tables in docs/reference/trl_and_verl.md both come from these rows.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 PAGE = "docs/reference/trl_and_verl.md"

@@ -1,7 +1,5 @@
 """Models of the Hugging Face Hub that have a short name in minrl."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from minrl.core.errors import ConfigError, did_you_mean

@@ -1,7 +1,5 @@
 """Which passes through a model an algorithm needs before its updates. The step and the forecast both follow this."""
 
-from __future__ import annotations
-
 import math
 
 from minrl.trainer.config.choices import Baseline, KlLossType, Normalize, Objective, Ratio, Rejected

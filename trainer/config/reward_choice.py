@@ -1,7 +1,5 @@
 """Decides whether a method trains on the scores of a reward function, or on its own rewards for right and wrong."""
 
-from __future__ import annotations
-
 from minrl.trainer.config.choices import Baseline, Normalize, Objective, Reward, Sign
 from minrl.trainer.config.schema import AlgorithmConfig, TrialConfig
 

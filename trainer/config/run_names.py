@@ -4,8 +4,6 @@ They come from settings with dotted names, as in `compose.flatten`, in MLflow an
 for old runs, as far as their parameters are known. Unknown parts are left out, never guessed.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
@@ -171,7 +169,7 @@ def _heldout_set_names(known: Mapping[str, Any]) -> list[str]:
     names = sorted(key.removeprefix(f"{_EVAL_KEY}.") for key in known if key.startswith(f"{_EVAL_KEY}."))
     try:
         parsed = yaml.safe_load(str(known.get(_EVAL_KEY)))
-    except (yaml.YAMLError, RecursionError):  # MLflow cuts off long texts
+    except yaml.YAMLError, RecursionError:  # MLflow cuts off long texts
         return names
     folders = parsed if isinstance(parsed, list) else []
     return names or sorted(PurePath(str(path)).name for path in folders)

@@ -1,7 +1,5 @@
 """How tokens are sampled, in training and in evaluations."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 from minrl.trainer.config.choices import GeneratorBackend

@@ -4,8 +4,6 @@ A configuration is composed once (`trainer.config.compose`), turned into the dat
 (`trainer.config.validate`), and never changed afterwards.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field, fields, is_dataclass
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Warnings about settings that are allowed but rarely intended."""
 
-from __future__ import annotations
-
 from minrl.trainer.config.backslashes import describe_literal_backslash
 from minrl.trainer.config.choices import Dtype, Reward
 from minrl.trainer.config.external_trainer import ProgramConfig

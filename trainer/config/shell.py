@@ -4,8 +4,6 @@ It reads the syntax that dash and bash share. Where they may differ, it gives up
 not guess.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

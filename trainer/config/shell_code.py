@@ -4,8 +4,6 @@ No quotes protect a value that `eval`, `ssh` or `python -c` parses again. Any pr
 this module knows the common ones.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath

@@ -1,7 +1,5 @@
 """Upgrades the settings that earlier releases stored in trials, plans and archives."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from pathlib import Path

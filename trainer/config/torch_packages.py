@@ -3,8 +3,6 @@
 minrl needs none of these packages, but transformers and peft import those that are installed.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from functools import cache, partial

@@ -4,8 +4,6 @@ That variant's training up to this step is a trunk. A trial that continues it is
 settings in which its trunks differ from it are stored in `trainer.trunks`. Its configuration is then complete alone.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import replace

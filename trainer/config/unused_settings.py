@@ -5,8 +5,6 @@ instead, and then continues without it. In a sweep, an axis applies only to the 
 Settings from presets are not reported.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from minrl.core.errors import ConfigError

@@ -3,8 +3,6 @@
 A combination is rejected if it has no meaning, not if it is unwise: ablations need unwise combinations.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import fields, is_dataclass

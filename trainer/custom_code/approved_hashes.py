@@ -4,8 +4,6 @@ The environment.json of a trial holds, under `TASK_CODE_KEY`, the hash of each m
 runs.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path
@@ -99,6 +97,6 @@ def read_json_or_empty(file: Path) -> dict[str, Any]:
     """The entries of a JSON object. Empty if the file is missing or damaged, which `minrl doctor` reports."""
     try:
         content = json.loads(file.read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     return content if isinstance(content, dict) else {}

@@ -6,8 +6,6 @@ caller's thread, because time limits that use signals, such as Math-Verify's, wo
 functions run in daemon threads, so a call that never returns does not keep the process alive.
 """
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import inspect
@@ -170,7 +168,7 @@ def _leave_running_loop() -> Iterator[None]:
     """A notebook runs its own loop in this thread, which waits for the cell anyway."""
     outer = asyncio._get_running_loop()
     cell = asyncio.current_task() if outer else None
-    if cell is not None:  # since Python 3.14, it would keep the tasks of all other loops from starting
+    if cell is not None:  # it would keep the tasks of all other loops from starting
         asyncio._leave_task(cell.get_loop(), cell)
     asyncio._set_running_loop(None)
     try:
@@ -266,6 +264,6 @@ def _retry_delay(error: Exception, attempt: int) -> float:
     source = error if hasattr(error, "headers") else getattr(error, "response", None)
     try:
         delay = float(getattr(source, "headers", {})["retry-after"])
-    except (KeyError, TypeError, ValueError):  # missing, or a date
+    except KeyError, TypeError, ValueError:  # missing, or a date
         delay = min(2.0 ** (attempt - 2), MAX_BACKOFF_S)
     return min(delay, MAX_RETRY_AFTER_S) * random.SystemRandom().uniform(1.0, 1.25)

@@ -4,8 +4,6 @@ A module is local if it is next to the sweep file, in the current folder, or in 
 installed packages. Imports by ``importlib`` are not found.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import sys

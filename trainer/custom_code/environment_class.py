@@ -3,8 +3,6 @@
 Its methods become functions of the episode, so the rest of the trainer treats them like a task's tools and hooks.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Mapping, Sequence
 from copy import deepcopy

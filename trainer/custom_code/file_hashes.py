@@ -5,8 +5,6 @@ change shortly after the first can leave them the same. So the hash of a file th
 two processes write the cache at the same time, one entry may be lost, and that file is read again.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import logging
@@ -136,7 +134,7 @@ def _read_cache() -> HashCache:
     cache_file = _hash_cache_path()
     try:
         content = json.loads(cache_file.read_bytes()) if cache_file is not None else {}
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     if not isinstance(content, dict):
         return {}

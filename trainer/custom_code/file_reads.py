@@ -4,8 +4,6 @@ It uses Python's audit events. So it misses other processes, and compiled code e
 minrl itself are left out, but editable packages count.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import sysconfig

@@ -1,7 +1,5 @@
 """Gives a file's content a short version, for the record of a score's origin."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -5,8 +5,6 @@ A thread sends it to code that waits. The kernel sends it to code that computes,
 Compiled code that never checks for signals cannot be interrupted: `sweeps.progress.stalls` reports that.
 """
 
-from __future__ import annotations
-
 import signal
 import threading
 import time

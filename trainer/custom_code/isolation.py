@@ -3,8 +3,6 @@
 In a sweep, each trial with custom code also has a new process, which undoes its changes to other packages.
 """
 
-from __future__ import annotations
-
 import random
 import sys
 from collections import deque
@@ -195,7 +193,7 @@ def _summarize_rng_or_array(value: Any) -> object:
     if isinstance(value, np.random.Generator):
         return repr(value.bit_generator.state)
     if isinstance(value, np.random.RandomState):
-        return repr(value.get_state()[2:]), hash(value.get_state()[1].tobytes())  # type: ignore[index]
+        return repr(value.get_state()[2:]), hash(value.get_state()[1].tobytes())
     if isinstance(value, torch.Generator):
         return hash(value.get_state().numpy().tobytes())
     if isinstance(value, torch.Tensor):

@@ -330,7 +330,7 @@ def add_location_to_errors(label: str, passing: type[Exception] = DivergedError)
     """
     try:
         yield
-    except (DivergedError, RankDiedError, passing):
+    except DivergedError, RankDiedError, passing:
         raise
     except ConfigError as error:
         raise type(error)(f"{label}, at {format_error_location(error)}: {error}") from error

@@ -4,8 +4,6 @@ Some objects work only in the thread that has created them, such as SQLite conne
 and replies share one thread, and so does grading that may use these objects.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 import time

@@ -1,7 +1,5 @@
 """Reads the defaults of the parameters that settings give to functions and tasks."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 from collections.abc import Iterator
@@ -57,7 +55,7 @@ def may_take_parameter(config: TrialConfig, key: str) -> bool:
         if function is None or not parameter:
             return function is not None
         definition = _find_definition(function)
-    except (ConfigError, TypeError, ValueError):  # the checks of the trial report what is wrong with its code
+    except ConfigError, TypeError, ValueError:  # the checks of the trial report what is wrong with its code
         return True
     if definition is None or definition.decorator_list or definition.args.kwarg:
         return True

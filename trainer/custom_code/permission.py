@@ -6,8 +6,6 @@ installed package offers it as a task, it is next to the file or on PYTHONPATH, 
 line or when `api.consent` asks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Reads the numbers that custom code returns, which may be NumPy's or PyTorch's."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 
@@ -13,7 +11,7 @@ def to_float_or_nan(value: Any) -> float:
     try:
         scalar = value.item() if hasattr(value, "item") else value
         return math.nan if isinstance(scalar, str | bytes) else float(scalar)
-    except (TypeError, ValueError, RuntimeError, OverflowError):
+    except TypeError, ValueError, RuntimeError, OverflowError:
         return math.nan
 
 

@@ -11,23 +11,15 @@ import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from threading import Lock
 
 from minrl.core.code_copy import (
     read_source,
 )
 
-_PARSE_LOCK = Lock()
-
 
 def parse_python_file(file: Path) -> ast.Module:
-    """The syntax tree of a Python file. Raises `SyntaxError`.
-
-    Only one thread parses at a time: CPython 3.11 counts the depth of syntax trees in one place for all threads, and
-    raises `SystemError` if two parse at once. The dashboard answers from several threads.
-    """
-    with _PARSE_LOCK:
-        return ast.parse(read_source(file))
+    """The syntax tree of a Python file. Raises `SyntaxError`."""
+    return ast.parse(read_source(file))
 
 
 def hash_module_asts(files: Mapping[str, Path], extra: Iterable[str] = ()) -> str:

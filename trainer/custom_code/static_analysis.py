@@ -3,8 +3,6 @@
 The source also covers trunks and branches of later steps.
 """
 
-from __future__ import annotations
-
 import ast
 import hashlib
 import re

@@ -7,8 +7,6 @@ The rule: once this process has received a stop signal, it uses no new result of
 `track_custom_results`. Call `confirm_custom_results` before a result changes the weights or is written to a file.
 """
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Iterator
@@ -62,7 +60,7 @@ def track_custom_results(is_custom: bool = True) -> Iterator[None]:
         return
     try:
         yield
-    except (ConfigError, ServiceError):
+    except ConfigError, ServiceError:
         _state.unconfirmed_at = time.monotonic()
         confirm_custom_results()
         raise

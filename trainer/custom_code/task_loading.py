@@ -18,8 +18,6 @@ Some attributes of the class affect the ids of its trials:
   id then depends on that code.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Mapping
 from functools import cache

@@ -1,7 +1,5 @@
 """The methods that a task must have, and those that it may have."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol, runtime_checkable

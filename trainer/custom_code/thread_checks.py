@@ -1,7 +1,5 @@
 """Notices custom code that does not work in a thread, also if it catches its own errors."""
 
-from __future__ import annotations
-
 import signal
 import sys
 import threading

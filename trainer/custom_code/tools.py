@@ -1,7 +1,5 @@
 """Finds out what a task offers the model: its tools, and whether it replies."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Mapping, Sequence
 from copy import deepcopy

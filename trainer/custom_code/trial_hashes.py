@@ -5,8 +5,6 @@ imports do not count: the trainer has its own version, and other packages belong
 `trainer.custom_code.dependencies` adds other local modules, and files that parameters name.
 """
 
-from __future__ import annotations
-
 import ast
 import hashlib
 import inspect

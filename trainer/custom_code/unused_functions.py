@@ -3,8 +3,6 @@
 In doubt, a function counts as used.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Collection, Iterator
@@ -34,7 +32,7 @@ def differs_only_in_unused_functions(before: CodeCopy, after: CodeCopy, settings
     names = set(re.findall(r"\w+", settings))
     try:
         return _dump_used_code(before, names) == _dump_used_code(after, names)
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return False
 
 

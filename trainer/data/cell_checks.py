@@ -1,7 +1,5 @@
 """Warns about cells that a spreadsheet has changed, or that are read as another value than their author meant."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Turns values in published datasets into text: numbers, lists and formatted answers get one form. Pure."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 Testing the answers of a large file takes a while, and every trial needs the result. So it is kept in the user's cache.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from contextlib import suppress

@@ -4,8 +4,6 @@ verl, DAPO and most datasets for RL have the question in ``prompt``, as a list o
 ``reward_model.ground_truth``.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import logging

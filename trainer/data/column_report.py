@@ -1,7 +1,5 @@
 """Reports which columns of a dataset are used, and rejects a prompt that lacks a part of the question."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Builds the question and the reference of a row from its columns, for data files and for `minrl data prepare`."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
@@ -99,7 +97,7 @@ class ColumnSettings:
             text = parse_user_path(str(path), self.name("question_file")).read_text(encoding="utf-8-sig")
         except FileNotFoundError:
             raise MissingError(f"{setting} not found") from None
-        except (OSError, UnicodeDecodeError):
+        except OSError, UnicodeDecodeError:
             raise ConfigError(f"{setting} must be a readable text file in UTF-8") from None
         if not is_template(text):
             raise ConfigError(f"{setting} uses no column: write a column as {{{{name}}}}")

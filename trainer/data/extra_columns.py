@@ -1,7 +1,5 @@
 """Columns that the model does not see in its prompt: solutions for fine-tuning, and groups of held-out problems."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Reads problems from data files directly, without `minrl data prepare`: verl's Parquet files, GSM8K and others."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Guesses whether the first row of a table is its header. The result only leads to messages. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Selects held-out problems if not all are used."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from minrl.core.seeds import derive_seed

@@ -1,7 +1,5 @@
 """Keeps questions that look alike on one side of a split, so that no form of a held-out question is trained on."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Callable, Iterable, Iterator, Sequence

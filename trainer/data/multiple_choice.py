@@ -1,7 +1,5 @@
 """Multiple-choice questions: reads their choices, shows them with letters, and finds the letter of a reference."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Determines the order of training problems from the trial's seed and the step. It is the same for all variants."""
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Ensures that no held-out problem is also a training problem, which would make its accuracy meaningless."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from minrl.core.errors import ConfigError

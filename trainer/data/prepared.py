@@ -4,8 +4,6 @@ The manifest records where the problems come from, what they ask for, what was l
 checked the answers. It also has the SHA-256 of the Parquet file, which represents the dataset in ids.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import math
@@ -141,7 +139,7 @@ def _row_to_problem(row: Mapping[str, Any], file: Path, number: int) -> Prepared
 def _parse_turns(text: str, row_label: str) -> tuple[Turn, ...]:
     try:
         return tuple(Turn(str(message["role"]), str(message["content"])) for message in json.loads(text))
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         raise ConfigError(
             f"{row_label}: {TURNS_COLUMN} must be a JSON list of messages with role and content: {PREPARE_HINT}"
         ) from None

@@ -1,7 +1,5 @@
 """Finds datasets whose references a model can give without solving anything, or cannot know. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

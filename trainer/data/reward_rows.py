@@ -1,7 +1,5 @@
 """Builds what reward functions get of a row of a data file."""
 
-from __future__ import annotations
-
 from minrl.trainer.data.column_detection import parse_messages, parse_nested_cell
 from minrl.trainer.data.columns import Row
 from minrl.trainer.data.files import FileRow

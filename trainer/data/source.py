@@ -1,7 +1,5 @@
 """One dataset of a task: a data file or a prepared set, with the settings for its columns."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import chain

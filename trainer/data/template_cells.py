@@ -1,7 +1,5 @@
 """The values that templates get for cells, so that a template gives the same text for every file format. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from decimal import Decimal
 

@@ -1,7 +1,5 @@
 """Fills a Jinja template with the cells of a row, as lm-evaluation-harness does, but in Jinja's sandbox."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 An engine holds the policy, the reference and the optimizer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Protocol

@@ -8,8 +8,6 @@ process has the lock and no process on this machine has torch's file open, the f
 DeepSpeed is imported in functions, because it takes seconds and most trials do not need it.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

@@ -4,8 +4,6 @@ The critic is the same as in the torch engine, and so is its part of a checkpoin
 rank 0's GPU. The other ranks wait during its passes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from copy import deepcopy
 from dataclasses import replace

@@ -16,8 +16,6 @@ tensors, has no checksums, and its metadata is a pickle, which can run code.
 Offloading and the GPU path have not been run on a GPU yet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial

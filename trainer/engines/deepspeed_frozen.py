@@ -4,8 +4,6 @@ A moved reference takes no more memory on the GPUs. Its float32 weights are divi
 memory. To score, they replace those of the engine's reference for a moment.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path

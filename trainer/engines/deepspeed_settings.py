@@ -1,7 +1,5 @@
 """Converts a trial's configuration to DeepSpeed's, as DeepSpeed documents it."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

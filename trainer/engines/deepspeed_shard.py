@@ -9,8 +9,6 @@ DeepSpeed is imported in functions, after the process's environment has been set
 After its last pass, each method of `DeepSpeedShard` must release the weights that ZeRO-3 has prefetched.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import os

@@ -4,8 +4,6 @@ All ranks call the same method at the same time with the same arguments. DeepSpe
 process's environment has been set for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path

@@ -5,8 +5,6 @@ compare responses. minrl then first computes all log-probabilities of the mini-b
 token.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 They are complete copies on the trial's device. `trainer.engines.deepspeed_frozen` divides the work among several ranks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property

@@ -1,7 +1,5 @@
 """The optimizers that `optim.optimizer` names. Each is a function of the trained parameters, as a custom one is."""
 
-from __future__ import annotations
-
 import inspect
 import math
 import re

@@ -5,12 +5,10 @@ and the flat parts of the float32 weight, of Adam's moments and of the averaged 
 they are read, so the complete state is never in memory.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 from torch import Tensor
@@ -21,9 +19,6 @@ STEP_STATE_KEY = "method"  # the same for `trainer.step.state`
 CRITIC_KEYS = ("critic", "critic_optimizer")  # the same for PPO's critic, which is not sharded
 WEIGHT_KEY = "weight"
 START_KEY = "start"
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 def load_sharded_state(layout: Mapping[str, Any], files: Iterable[Path]) -> dict[str, Any]:
@@ -61,7 +56,7 @@ def join_tensor_shards(shards: Iterable[tuple[int, Tensor]], shape: Sequence[int
     return flat.view(tuple(shape))
 
 
-class _LazyMapping(Mapping[K, V]):
+class _LazyMapping[K, V](Mapping[K, V]):
     """Values that are made each time they are read."""
 
     def __init__(self, keys: Iterable[K], make: Callable[[K], V]) -> None:

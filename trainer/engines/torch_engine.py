@@ -3,8 +3,6 @@
 The weights are always float32. The GPU path has not been run on a GPU yet.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Turns the totals of micro-batches and ranks into the metrics of an update."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 

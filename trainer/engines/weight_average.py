@@ -4,8 +4,6 @@ Copying the weights from a GPU and adding them takes seconds for a billion param
 next step's first update, so a thread does this work while the GPU samples.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 

@@ -4,8 +4,6 @@ So "before" and "after" have the same problems, the same number of responses and
 the metrics into its own final evaluation, so its results do not depend on the shared folder.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 

@@ -1,12 +1,10 @@
 """Shows an evaluation on a terminal of 80 columns: its settings, progress, tables, and warnings."""
 
-from __future__ import annotations
-
 import textwrap
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 from rich.console import Console
@@ -30,8 +28,6 @@ from minrl.trainer.models.prompts import extract_default_system_text, render_pro
 LOG_INTERVAL_S = 10.0  # in a log
 DASH = "-"  # for undefined values
 WIDTH = 80  # columns of the narrowest terminal
-
-Row = TypeVar("Row")
 
 
 def describe_evaluation_plan(plan: EvaluationPlan) -> Iterator[str]:
@@ -260,7 +256,7 @@ def build_comparison_table(plan: EvaluationPlan, result: EvaluationResult) -> Sh
     return _build_table(f"{first} minus {second}, paired by problem, in points", columns, lines)
 
 
-def _iter_labelled_rows(by_subset: Mapping[str, Mapping[str, Row]]) -> Iterator[tuple[str, Row]]:
+def _iter_labelled_rows[Row](by_subset: Mapping[str, Mapping[str, Row]]) -> Iterator[tuple[str, Row]]:
     """Rows for all problems, and for each set and each difficulty if there are several."""
     yield ALL, by_subset[ALL][ALL]
     for kind, prefix in (("sets", "set "), ("difficulties", "")):

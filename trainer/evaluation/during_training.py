@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from minrl.core import keys
 from minrl.core.seeds import derive_seed
@@ -34,8 +34,6 @@ from minrl.trainer.step.rollout_metrics import build_sample_rows, compute_entrop
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
-
-Item = TypeVar("Item")
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +91,7 @@ def evaluate_heldout(
     return HeldoutEvaluation(groups, scored, scores, metrics)
 
 
-def select_problems_to_score(by_problem: Sequence[Item], config: TrialConfig) -> list[Item]:
+def select_problems_to_score[Item](by_problem: Sequence[Item], config: TrialConfig) -> list[Item]:
     """`evaluation.score_problems` of the problems or their groups, evenly spread."""
     total = len(by_problem)
     count = min(total, config.evaluation.score_problems or total)

@@ -1,7 +1,5 @@
 """The model to evaluate: a folder, the policy of a trial, or a model of the Hugging Face Hub."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Shows some responses on the terminal, correct and wrong ones in turn. Control characters in them are escaped."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import chain, zip_longest
 

@@ -6,8 +6,6 @@ The greedy result is the same evaluation at temperature 0, with one response. It
 cannot change them.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ accept different texts as equal. So votes for the same answer, right or wrong, c
 bound if notation varies.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

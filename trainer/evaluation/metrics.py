@@ -5,8 +5,6 @@ would be too narrow. Undefined values are None, never zero: the interval of a si
 cannot compare answers, and the score if a task does not grade.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass

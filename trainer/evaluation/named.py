@@ -1,7 +1,5 @@
 """A named evaluation: settings with which a trial's saved models are evaluated, besides its planned evaluation."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Samples from saved policies, one after the other. Adapters of one base model share a sampler."""
 
-from __future__ import annotations
-
 import gc
 from dataclasses import dataclass, replace
 from pathlib import Path

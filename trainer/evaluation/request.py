@@ -1,7 +1,5 @@
 """What the user asks of an evaluation. It needs no PyTorch, so that mistakes are reported at once."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Collection, Sequence

@@ -1,7 +1,5 @@
 """Writes an evaluation: responses.parquet with one row per response, and summary.json. Both appear, or neither."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict

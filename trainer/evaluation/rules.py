@@ -3,8 +3,6 @@
 The rules come from the model's trial, even if the problems come from other data or from another trial.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from types import SimpleNamespace

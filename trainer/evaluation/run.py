@@ -1,7 +1,5 @@
 """Runs one evaluation. All input is checked before anything is sampled."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from contextlib import closing
@@ -356,7 +354,7 @@ def _choose_response_limit(
         limit = config.rollout.max_response_length
         reason = AS_TRAINED
     else:
-        limit = max(1, min(map(default_response_limit, prompt_lengths, positions)))
+        limit = max(1, min(map(default_response_limit, prompt_lengths, positions, strict=True)))
         reason = (
             "all that the positions leave" if limit < DEFAULT_RESPONSE_LIMIT else "the default of --max-response-length"
         )

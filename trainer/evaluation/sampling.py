@@ -1,7 +1,5 @@
 """Samples and grades a model's responses to problems, in chunks, and reports progress."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace

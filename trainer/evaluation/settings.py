@@ -1,7 +1,5 @@
 """Chooses the task of an evaluation and the response length."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any

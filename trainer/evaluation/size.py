@@ -1,7 +1,5 @@
 """How large an evaluation is."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from minrl.trainer.config import TrialConfig

@@ -4,8 +4,6 @@ Of some families, such as Qwen3.5, minrl and `AutoModelForCausalLM` load only th
 other names. peft and vLLM skip tensors with unknown names. So such a policy has an adapter for each of the two classes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

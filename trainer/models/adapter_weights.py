@@ -5,8 +5,6 @@ adapter is merged into its weight W. It also happens if the adapter's output is 
 vLLM do. `linear_with_adapter` adds it to the float32 sum of that product instead, before the only rounding.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 

@@ -8,8 +8,6 @@
   sorted by length and padded on the right to [B, L].
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ transformers writes config.json in the form of its own version, which others mis
 the default `rope_theta`. And of some models it loads only the language model, without the part for images.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Mapping

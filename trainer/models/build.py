@@ -169,6 +169,6 @@ def _load_from_tokenizer_json(path: Path | str) -> PreTrainedTokenizerBase | Non
         tokenizer = PreTrainedTokenizerFast.from_pretrained(
             path, padding_side="left", local_files_only=must_load_from_cache(path)
         )
-    except (OSError, ValueError, ImportError):
+    except OSError, ValueError, ImportError:
         return None
     return tokenizer if _round_trips_text(tokenizer) else None

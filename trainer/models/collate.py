@@ -1,7 +1,5 @@
 """Turns sampled responses into the tensors of one pass: padded, packed, or as a prefix tree."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

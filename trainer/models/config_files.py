@@ -60,7 +60,7 @@ def require_eos_token(folder: Path) -> None:
     try:
         hf_config = AutoConfig.from_pretrained(folder, trust_remote_code=False).get_text_config(decoder=True)
         tokenizer = AutoTokenizer.from_pretrained(folder, trust_remote_code=False)
-    except (OSError, ValueError, KeyError):  # loading the model reports this error
+    except OSError, ValueError, KeyError:  # loading the model reports this error
         return
     if not parse_eos_token_ids(
         [getattr(hf_config, "eos_token_id", None), tokenizer.eos_token_id], hf_config.vocab_size
@@ -177,7 +177,7 @@ def render_chat_from_files(
             .from_string(text)
             .render({**variables, **_read_special_tokens(folder), **(kwargs or {})})
         )
-    except (TemplateError, TypeError, ValueError, LookupError, ArithmeticError):
+    except TemplateError, TypeError, ValueError, LookupError, ArithmeticError:
         return None
 
 

@@ -10,8 +10,6 @@ The numbers stay the same, except for the order of sums. The choice depends only
 sizes, so results repeat.
 """
 
-from __future__ import annotations
-
 import warnings
 from functools import cache, partial
 from typing import Any

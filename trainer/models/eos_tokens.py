@@ -13,8 +13,6 @@ minrl uses all of them, so that all samplers stop at the same tokens. Otherwise 
 turn, which would then be graded too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import lru_cache
 from pathlib import Path
@@ -93,7 +91,7 @@ def find_template_end_token(tokenizer: PreTrainedTokenizerBase) -> list[int]:
     chat = [{"role": "user", "content": "A question"}, {"role": "assistant", "content": answer}]
     try:
         text = str(tokenizer.apply_chat_template(chat, tokenize=False))
-    except (TemplateError, TypeError, ValueError):  # there is no template, or it needs other arguments
+    except TemplateError, TypeError, ValueError:  # there is no template, or it needs other arguments
         return []
     rest = text.partition(answer)[2].lstrip()
     added = tokenizer.added_tokens_decoder.items()

@@ -4,8 +4,6 @@ Only pure functions are compiled. The linear layers are called as before, so aut
 still work. Liger-Kernel fuses the same operations, but has no CPU build with which they could be tested.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from types import MethodType

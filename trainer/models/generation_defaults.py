@@ -1,7 +1,5 @@
 """Makes a saved policy's defaults those of its training, so that transformers and vLLM generate as minrl did."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any

@@ -5,8 +5,6 @@ use a random state that no seed and no checkpoint holds. So only the layers' own
 forward pass of a training step. Their submodules, such as attention with its dropout, stay in evaluation mode.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

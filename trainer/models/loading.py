@@ -3,8 +3,6 @@
 transformers only logs a tensor that is missing or left over. It then trains random weights, or another network.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Collection, Iterator, Mapping

@@ -4,8 +4,6 @@ minrl calls the head itself (`trainer.models.logprobs`), so it must do the same.
 another distribution than the one that is sampled.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import torch

@@ -13,8 +13,6 @@ called. On a CPU with a vocabulary of 151,936, chunks of 256 tokens peak at 0.6 
 torch's linear_cross_entropy and cut-cross-entropy return no entropy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
@@ -161,7 +159,7 @@ def target_logprobs_and_entropies(logits: Tensor, targets: Tensor, entropy_grad:
     logits: float32 [R, V]. Nothing else may use them, so pass the fresh output of a linear layer. targets: [R].
     Gradients flow through the log-probabilities, and through the entropies if `entropy_grad`.
     """
-    logprobs, entropies = _TargetLogprobs.apply(logits, targets, entropy_grad)  # type: ignore[no-untyped-call]
+    logprobs, entropies = _TargetLogprobs.apply(logits, targets, entropy_grad)
     return logprobs, entropies if entropy_grad else entropies.detach()
 
 

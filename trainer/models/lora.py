@@ -9,8 +9,6 @@ samplers get the adapter separately, and compute like the trainer (`trainer.mode
 peft is imported in functions, because full training does not need it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache
@@ -133,7 +131,7 @@ def _make_single_rounding_class(peft_class: type) -> type:
         if layer.disable_adapters:
             return linear_with_adapter(x, _linear_weight(layer), layer.base_layer.bias, None)
         down, up = layer.lora_A[ADAPTER_NAME].weight, layer.lora_B[ADAPTER_NAME].weight
-        rows: Tensor = _LoraLinearFunction.apply(x.flatten(0, -2), down, up, layer)  # type: ignore[no-untyped-call]
+        rows: Tensor = _LoraLinearFunction.apply(x.flatten(0, -2), down, up, layer)
         return cast(Tensor, rows.unflatten(0, x.shape[:-1]))
 
     return type(f"RoundingOnce{peft_class.__name__}", (peft_class,), {"forward": forward})

@@ -3,8 +3,6 @@
 peft is imported in functions, because full training does not need it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Checks a pretrained model with a trial's settings, without loading its weights."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from importlib.util import find_spec

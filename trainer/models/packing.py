@@ -1,7 +1,5 @@
 """Chooses which sequences go through the network together, within a budget of tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

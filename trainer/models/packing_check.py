@@ -4,8 +4,6 @@ flash-attn gets the boundaries of the sequences. A convolution or a recurrent la
 the end of one sequence into the start of the next.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 

@@ -4,8 +4,6 @@ The state of a token depends only on the tokens before it. Responses to one prob
 system text, and short responses often begin alike or are equal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

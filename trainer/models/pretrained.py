@@ -1,7 +1,5 @@
 """Finds pretrained models: in a local folder, or on the Hugging Face Hub."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Chooses which responses share one copy of their prompt in a pass."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from minrl.trainer.models.packing import MicroBatch, distribute_micro_batches

@@ -1,7 +1,5 @@
 """Saves a model in a folder that transformers can load, with exact copies of the base model's other files."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """Recognises prompts that already have a chat template, as in the files of TinyZero and Logic-RL. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

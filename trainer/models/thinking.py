@@ -3,8 +3,6 @@
 If a prompt ends with an opening tag, put that tag before the response: ``problem.thinking_tag + response``.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -11,8 +11,6 @@ mask of each node's ancestors.
 `set_attn_implementation(ROWS)` makes a model use this. Called without `rows=...`, it is plain sdpa.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -166,15 +164,14 @@ def attend_to_ancestors(
         return attend(query, key, value, rows.ancestors)[0].transpose(0, 1)
     head_dim = query.shape[-1]
     in_rows = [
-        _NodesToRows.apply(tensor.flatten(1), rows).unflatten(1, (-1, head_dim))  # type: ignore[no-untyped-call]
-        for tensor in (query, key, value)
+        _NodesToRows.apply(tensor.flatten(1), rows).unflatten(1, (-1, head_dim)) for tensor in (query, key, value)
     ]
     sizes = [count * length for count, length in rows.shapes]
     outputs = []
     for shape, *block in zip(rows.shapes, *(tensor.split(sizes) for tensor in in_rows), strict=True):
         states = attend(*(tensor.unflatten(0, shape).transpose(1, 2) for tensor in block), is_causal=True)
         outputs.append(states.transpose(1, 2).flatten(2).flatten(0, 1))
-    by_node: Tensor = _RowsToNodes.apply(outputs[0] if len(outputs) == 1 else torch.cat(outputs), rows)  # type: ignore[no-untyped-call]
+    by_node: Tensor = _RowsToNodes.apply(outputs[0] if len(outputs) == 1 else torch.cat(outputs), rows)
     return by_node.view(query.shape)
 
 

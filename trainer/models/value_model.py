@@ -4,8 +4,6 @@ The head starts at zero. So the advantages of the first step are the rewards the
 `trainer.algorithm.gae` shows how the values are used.
 """
 
-from __future__ import annotations
-
 import torch
 from torch import Tensor, nn
 from transformers import PreTrainedModel

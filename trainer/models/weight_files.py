@@ -1,7 +1,5 @@
 """The files that hold a model's tensors: one file or shards, in safetensors or in PyTorch's format."""
 
-from __future__ import annotations
-
 import json
 import pickle
 from collections.abc import Collection, Mapping

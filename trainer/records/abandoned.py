@@ -1,7 +1,5 @@
 """Moves files out of the way instead of deleting them. Only the user deletes what is in ``abandoned/``."""
 
-from __future__ import annotations
-
 import logging
 import os
 import shutil

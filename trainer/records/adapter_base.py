@@ -1,7 +1,5 @@
 """Finds the base model of a saved LoRA adapter, also after the project's folder has moved."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Recognizes an edit of a Python file that only adds functions, as for a new variant. It changes no earlier result."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator
@@ -23,7 +21,7 @@ def has_only_gained_functions(path: str, version: str) -> bool:
     try:
         source = find_copied_source(path) or Path(path).read_bytes()
         statements = ast.parse(source).body
-    except (OSError, SyntaxError, ValueError):
+    except OSError, SyntaxError, ValueError:
         return False
     lines = source.splitlines(keepends=True)
     for added in _iter_adjacent_functions(statements):

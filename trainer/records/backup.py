@@ -3,8 +3,6 @@
 Each record is copied before it is written. Only `trainer.records.repair` reads the copies.
 """
 
-from __future__ import annotations
-
 import io
 import zipfile
 from collections.abc import Callable, Collection, Iterable, Mapping

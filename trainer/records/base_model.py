@@ -3,8 +3,6 @@
 A resumed trial must keep it, because it is the reference of the trial's KL.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 
@@ -20,7 +18,7 @@ def find_recorded_base_id(record: TrialRecord, bases_dir: Path) -> str | None:
     """The id of the trial's trained base model; None if the record does not show it, or `bases_dir` lacks the model."""
     try:
         base_id = str(record.environment().get(BASE_ID))
-    except (DamagedError, FileNotFoundError):  # not begun, or to be repaired when it resumes
+    except DamagedError, FileNotFoundError:  # not begun, or to be repaired when it resumes
         return None
     is_id = re.fullmatch("[0-9a-f]{16}", base_id)  # a record must not name any other path
     return base_id if is_id and (bases_dir / base_id).is_dir() else None

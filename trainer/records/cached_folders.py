@@ -1,7 +1,5 @@
 """Folders that are made once: other processes wait for them, and corrupted ones are made again."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

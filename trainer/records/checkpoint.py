@@ -4,8 +4,6 @@ There is no random state to save, because every seed is derived from names and t
 atomically. Two are kept, because a disk may return corrupted data, which torch would load without an error.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from contextlib import suppress

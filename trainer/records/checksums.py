@@ -1,7 +1,5 @@
 """Checksums of the permanent files in a folder, in the format of ``sha256sum --check SHA256SUMS``."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import re
@@ -89,5 +87,5 @@ def _file_sha256(file: Path) -> str | None:
     try:
         with open(file, "rb") as content:
             return hashlib.file_digest(content, "sha256").hexdigest()
-    except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
+    except FileNotFoundError, NotADirectoryError, IsADirectoryError:
         return None

@@ -1,7 +1,5 @@
 """Hashes of the contents of datasets and models."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from functools import cache

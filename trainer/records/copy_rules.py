@@ -4,8 +4,6 @@ A file is *private* if other users cannot read it, or if git ignores it. Its cop
 *secret* if it is more private than the sweep file: the user has then chosen that, so it may hold keys, and has no copy.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import stat

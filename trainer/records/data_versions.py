@@ -1,7 +1,5 @@
 """The versions of a trial's datasets, as its origin records them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from minrl.core.errors import ConfigError

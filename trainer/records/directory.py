@@ -19,8 +19,6 @@ Metric lines never change. A resumed trial that repeats a step keeps the existin
 sending the file to MLflow again adds no second point. A line that a crash cut off fails its checksum and is removed.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import pickle

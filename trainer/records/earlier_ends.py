@@ -3,8 +3,6 @@
 Each ``ends/step_<k>/`` in a trial's folder is itself the folder of a finished trial, without checkpoints.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Collection
 from dataclasses import replace

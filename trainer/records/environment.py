@@ -1,7 +1,5 @@
 """What a trial runs on and with: versions, hardware, host and commit."""
 
-from __future__ import annotations
-
 import os
 import platform
 import re

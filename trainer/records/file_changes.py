@@ -3,8 +3,6 @@
 One change does not show who wrote a file, because a user may edit it while a trial runs.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress

@@ -3,8 +3,6 @@
 A sweep copies code, but not data. So a trial compares its data with those of its submission when it starts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Redirects the output of a trial's process to the trial's log."""
 
-from __future__ import annotations
-
 import logging
 import os
 from pathlib import Path

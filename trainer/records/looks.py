@@ -1,7 +1,5 @@
 """Records which trials had finished whenever trials were added to a sweep. Verdicts count these earlier looks."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from itertools import chain
 from typing import Any

@@ -1,7 +1,5 @@
 """A trial's files and a sweep's plan as they leave the runs folder: with their secrets masked."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from pathlib import Path

@@ -3,8 +3,6 @@
 `trainer.records.origin_recorder` writes it. A sweep's plan and each comparison read it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import logging

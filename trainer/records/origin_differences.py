@@ -1,7 +1,5 @@
 """Finds in what the origins of trials differ, apart from the edits that a sweep has accepted as harmless."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Finds out what a trial runs with, and keeps its origin.json up to date."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Collection, Iterator, Mapping

@@ -5,8 +5,6 @@ lock, because a killed trial still has the status `running`. For an owner on ano
 heartbeat.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import shutil

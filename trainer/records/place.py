@@ -1,7 +1,5 @@
 """Where the newest attempt of a sweep's trial runs: its host, its GPUs and its Slurm job."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Mapping
@@ -57,6 +55,6 @@ def read_trial_place(trial: Path, host: str) -> TrialPlace:
     """The place of the attempt that `host` has run. Only that host if the file is missing, corrupted or older."""
     try:
         place = TrialPlace.from_dict(read_json(trial / PLACE_FILE))
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return TrialPlace(host)
     return place if place.host == host else TrialPlace(host)

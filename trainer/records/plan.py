@@ -4,8 +4,6 @@ Each submission contains its plan, and plan.json repeats the newest. Either is e
 file. Sweeps from before minrl 0.8 have only plan.json.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ These are the files that git does not ignore, or all files in the folder if ther
 files, notes, notebooks, pictures, logs, minrl's own files, and untracked models and folders of outputs.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import re

@@ -3,8 +3,6 @@
 Two trials are the same if their recipes do not differ. Ids play no part in this, so defaults and presets can change.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

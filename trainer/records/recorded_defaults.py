@@ -1,7 +1,5 @@
 """Keeps the settings with which a study began, when a later release has other defaults or presets."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Any, NamedTuple
 

@@ -5,8 +5,6 @@ not change: evaluation.json, final/step_<k>.parquet and averaged/step_<k>.parque
 files in its own folder, and its metrics are read with the prefix of `keys.evaluation_key`.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

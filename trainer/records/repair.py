@@ -4,8 +4,6 @@ A repair deletes nothing, and never makes a finished trial train again. An unfin
 lines of metrics are lost, bit for bit.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Finds the repository of a user's project, and asks git about it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections import defaultdict
@@ -21,7 +19,7 @@ def run_git(folder: Path, *arguments: str, text: str = "", timeout_s: float | No
     command = ["git", "-C", str(folder), *arguments]
     try:
         done = subprocess.run(command, input=os.fsencode(text), capture_output=True, timeout=timeout_s)
-    except (FileNotFoundError, subprocess.TimeoutExpired):
+    except FileNotFoundError, subprocess.TimeoutExpired:
         return None
     has_answered = done.returncode in (0, 1)  # 1 means that nothing matches
     return os.fsdecode(done.stdout).removesuffix("\n") if has_answered else None

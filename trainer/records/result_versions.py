@@ -5,8 +5,6 @@ Editing the trainer's source invalidates no trials. If a change alters what a tr
 value, and tell `trainer.records.upgrade` which stored trials are affected.
 """
 
-from __future__ import annotations
-
 RESULTS_VERSION = "1e7a94c3b6f20d85"  # trials record it as ``code_hash``
 
 # Labels for the training of base models, by the module of the task ("" for any other task). They are part of a base

@@ -1,7 +1,5 @@
 """Resumes trials with changed settings, and records the changes."""
 
-from __future__ import annotations
-
 import glob
 import time
 from collections.abc import Collection, Mapping, Sequence
@@ -70,7 +68,7 @@ def find_trial_to_resume(
             edits = [label for label in diff_inputs(stored, planned) if not is_output(label, environment, file_changes)]
             if not edits and not diff_settings(stored, planned):
                 return record.identity(), resumed
-        except (ConfigError, DamagedError, FileNotFoundError):  # damaged, or with settings that are no longer valid
+        except ConfigError, DamagedError, FileNotFoundError:  # damaged, or with settings that are no longer valid
             continue
     return identity, config
 
@@ -119,7 +117,7 @@ def why_results_outdated(record: TrialRecord) -> str | None:
     """Why minrl may train the recorded trial differently today; None if it would not, or if its record is lost."""
     try:
         return find_outdated_reason(record.environment(), lambda: flatten_config_dict(record.read_config_dict()))
-    except (DamagedError, FileNotFoundError):  # reported as a fault of the trial
+    except DamagedError, FileNotFoundError:  # reported as a fault of the trial
         return None
 
 

@@ -1,7 +1,5 @@
 """Sampled groups as Parquet files: those of evaluations with the numbers of every token, and those of training."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """How often each held-out problem was solved in an evaluation, as Parquet: one row per problem, in their order."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Who has started a trial, and with which files. This is not in environment.json, which archives include."""
 
-from __future__ import annotations
-
 import getpass
 import logging
 import os
@@ -41,7 +39,7 @@ class TrialSource:
 def get_user_name() -> str:
     try:
         return getpass.getuser()
-    except (KeyError, OSError):  # a container's user may have no name
+    except KeyError, OSError:  # a container's user may have no name
         return str(os.getuid())
 
 
@@ -65,7 +63,7 @@ def read_trial_source(trial: Path) -> TrialSource | None:
         return TrialSource(**read_checksummed_json(trial / SOURCE_FILE))
     except FileNotFoundError:
         return None
-    except (DamagedError, TypeError):
+    except DamagedError, TypeError:
         log.warning("%s is corrupted, so the trial's author is unknown: delete the file", trial / SOURCE_FILE)
         return None
 

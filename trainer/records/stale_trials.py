@@ -1,7 +1,5 @@
 """Checks the origin of a trial of `minrl train`, which has no plan: a trial whose files have changed is not reused."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

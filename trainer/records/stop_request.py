@@ -3,8 +3,6 @@
 A trial with this file does not start either.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from minrl.core.files import write_atomically

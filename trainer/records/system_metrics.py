@@ -4,8 +4,6 @@ MLflow's own monitor writes directly to a store, which offline trials and most w
 names, so its pages show them.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os

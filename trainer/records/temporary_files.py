@@ -1,7 +1,5 @@
 """Finds and removes the temporary files that killed processes have left."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

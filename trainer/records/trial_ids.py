@@ -4,8 +4,6 @@ A trial's id is a name, given once. Nothing recognizes a stored trial by computi
 It is a hash only so that processes which plan the same trial at the same time choose the same name.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from minrl.trainer.config import TrialConfig, needs_base_training

@@ -4,8 +4,6 @@ No other module of the trainer asks which release wrote a folder. Settings have 
 `trainer.config.stored_settings`, because plans and archives store them, too.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Calculates average@k and pass@k for groups of checked responses."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import comb
 

@@ -1,7 +1,5 @@
 """Turns the values of reward functions into verdicts, and detects when the default rule for that is a guess."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -4,20 +4,14 @@ The checker runs in other processes, so a thread that waits for it does not slow
 moved to a thread: it may use signals, the global random generators or the GPU.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import TypeVar
 
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.loading import list_reward_and_tool_names
 
 CHECKED_TASKS = ("math", "data")  # which use the answer checker
-
-Grades = TypeVar("Grades")
-Result = TypeVar("Result")
 
 
 def grades_in_background(config: TrialConfig) -> bool:
@@ -26,7 +20,9 @@ def grades_in_background(config: TrialConfig) -> bool:
     return uses_only_checker and config.resources.gpus > 0
 
 
-def grade_during(grade: Callable[[], Grades], work: Callable[[], Result], config: TrialConfig) -> tuple[Grades, Result]:
+def grade_during[Grades, Result](
+    grade: Callable[[], Grades], work: Callable[[], Result], config: TrialConfig
+) -> tuple[Grades, Result]:
     """The results of both functions. `work` runs in this thread, and after `grade` if they cannot overlap."""
     if not grades_in_background(config):
         return grade(), work()
@@ -36,7 +32,7 @@ def grade_during(grade: Callable[[], Grades], work: Callable[[], Result], config
         return grading.result(), result
 
 
-def grade_each_batch(
+def grade_each_batch[Result, Grades](
     grade: Callable[[Result], Grades], batches: Iterable[Result], config: TrialConfig
 ) -> Iterator[Grades]:
     """The grades of each batch. If they can overlap, the lazy `batches` samples the next one meanwhile."""

@@ -266,7 +266,7 @@ class _InputProbe:
         ]
         try:
             grades = grade_with_reward_functions(self._task, empty, self._config, self._state, self._tokenizer)
-        except (ConfigError, ServiceError):  # the rehearsal reports rewards that fail on an empty response
+        except ConfigError, ServiceError:  # the rehearsal reports rewards that fail on an empty response
             return
         correct = sum(grade.graded is not None and grade.graded.verdict is Verdict.correct for grade in grades)
         if correct:
@@ -278,7 +278,7 @@ class _InputProbe:
     def _raises_a_score(self, function: RewardFunction, rollouts: Sequence[Rollout], rows: Sequence[RewardRow]) -> bool:
         try:
             results = call_reward_function(function, rollouts, rows, self._config, self._state)
-        except (ConfigError, ServiceError):  # it was not written for this form
+        except ConfigError, ServiceError:  # it was not written for this form
             return False
         pairs = zip((grade.values[function.name] for grade in self._grades), results, strict=True)
         return any(new is not None and (old is None or new > old) for old, (new, _) in pairs)

@@ -11,8 +11,6 @@ A function gets the arguments that it names. With ``**kwargs``, it also gets all
 Of a multi-turn episode, `response` has the last turn. The arguments of TRL and verl have all turns and tool results.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Callable, Mapping, Sequence

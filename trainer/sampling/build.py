@@ -1,7 +1,5 @@
 """Builds the sampler that a configuration names."""
 
-from __future__ import annotations
-
 import logging
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Samples on all ranks of a trial. Each rank takes its share of the problems, with its own copy of the policy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from torch import Tensor

@@ -6,8 +6,6 @@ change it only by rounding. In float32 that almost never changes a token, in bfl
 `generate` (`trainer.sampling.transformers_sampler`) computes every row until the last one has ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 import torch
@@ -62,7 +60,7 @@ class NativeSampler:
             return []
         prompts = [tuple(ids) for ids in encode_prompts_within_limit(self._tokenizer, self._length_limits, problems)]
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
-        limits = list(map(self._length_limits.max_new_tokens, problems, prompts))
+        limits = list(map(self._length_limits.max_new_tokens, problems, prompts, strict=True))
         max_length = max(len(prompt) + limit for prompt, limit in zip(prompts, limits, strict=True))
         eos_ids = self._eos_ids if sampling is None or sampling.stops else ()
         network = NativeDecoder(self._policy, self._dtype, max_length)

@@ -1,7 +1,5 @@
 """Samples with Hugging Face's `generate`, on the model that the engine trains or on a copy of it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
@@ -61,7 +59,7 @@ class TransformersSampler:
         prompts = [tuple(ids) for ids in encode_prompts_within_limit(self._tokenizer, self._length_limits, problems)]
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
         sampled: dict[int, list[Rollout]] = {}
-        limits = list(map(self._length_limits.max_new_tokens, problems, prompts))
+        limits = list(map(self._length_limits.max_new_tokens, problems, prompts, strict=True))
         for chunk_index, rows in enumerate(self._split_into_batches(prompts, limits, n)):
             settings.max_new_tokens = limits[rows[0]]
             if not options.stops:

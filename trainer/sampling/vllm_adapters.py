@@ -5,8 +5,6 @@ Here, a model loader gives each linear layer an adapter before vLLM compiles the
 place, because CUDA graphs keep their addresses.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Mapping
 from typing import Any

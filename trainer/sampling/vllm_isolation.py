@@ -9,15 +9,13 @@ vLLM assumes that the process is its own:
 - At its end, the garbage collector checks all modules again, although trials have frozen them.
 """
 
-from __future__ import annotations
-
 import gc
 import itertools
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 import torch.distributed.distributed_c10d as c10d
@@ -38,8 +36,6 @@ RESTORED_VARIABLES = ("LD_PRELOAD", "LOCAL_WORLD_SIZE", "VLLM_BATCH_INVARIANT")
 GROUP_TABLES = ("_pg_map", "_pg_names", "_pg_group_ranks", "_pg_backend_config", "_tags_to_pg", "_pg_to_tag")
 # torch names groups by a counter, and a process can use each name only once.
 GROUP_COUNTER_STARTS = itertools.count(1_000_000, 1_000)
-
-T = TypeVar("T")
 
 
 class VllmIsolation:
@@ -73,7 +69,7 @@ class VllmIsolation:
                 undo.enter_context(torch.compiler.set_stance("force_eager"))
             yield
 
-    def iter_with_trainer_groups(self, items: Iterable[T]) -> Iterator[T]:
+    def iter_with_trainer_groups[T](self, items: Iterable[T]) -> Iterator[T]:
         """The `items`, each created with the process's own groups: an engine may gather weights from its ranks."""
         iterator = iter(items)
         while True:

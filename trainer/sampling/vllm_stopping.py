@@ -4,8 +4,6 @@ vLLM's own `stop` needs its tokenizer, and misses a string that begins in a resp
 engine and aborts a request after its last token, as vLLM does for its own stop strings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

@@ -4,8 +4,6 @@ The log-probabilities of `trainer.step.sync_check` cannot show this in bfloat16.
 policy that is a hundred steps old.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Works around vLLM. `test_vllm_families.py` and `test_adapters.py` in tests/trainer/sampling need these."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

@@ -4,8 +4,6 @@ vLLM could keep them in the host's memory instead. But it pins them in blocks th
 which takes 27 GiB on each rank of a model with 7 B parameters.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 
 from torch import Tensor

@@ -1,18 +1,14 @@
 """Checks the types of the arguments that a step function gives to `Step`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.rollout import Problem
 from minrl.trainer.step.response import Response, require_finite_float
 
-Item = TypeVar("Item")
 
-
-def require_list_of(value: Iterable[Any], item_type: type[Item], name: str) -> list[Item]:
+def require_list_of[Item](value: Iterable[Any], item_type: type[Item], name: str) -> list[Item]:
     items = list(value) if isinstance(value, Iterable) and not isinstance(value, str) else None
     if items is None or not all(isinstance(item, item_type) for item in items):
         wrong = value if items is None else next(item for item in items if not isinstance(item, item_type))

@@ -1,7 +1,5 @@
 """The `Step` that custom step functions get. It reports their calls to a `StepChecker`, and changes no result."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import cached_property
 from typing import Any

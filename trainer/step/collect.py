@@ -1,7 +1,5 @@
 """Samples, grades and scores the responses of one step, and counts them."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence

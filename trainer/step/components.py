@@ -1,7 +1,5 @@
 """The task, sampler, engine and other objects that all steps of a trial share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any

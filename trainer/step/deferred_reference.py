@@ -1,7 +1,5 @@
 """Scores responses with the base model only if a method reads the result. That model never changes, so it can wait."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cache

@@ -4,8 +4,6 @@ An action has an effect if an update uses it, or if it feeds another action that
 trial is enough, because correct code also changes responses that it then drops.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterable

@@ -11,7 +11,7 @@ import random
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from torch import Tensor
 
@@ -54,8 +54,6 @@ from minrl.trainer.step.timer import PHASE_LABELS
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
-
-Groups = TypeVar("Groups", bound=Sequence[Sequence[Response]])
 
 
 class Step:
@@ -298,7 +296,7 @@ class Step:
 
     # --- training -----------------------------------------------------------------------------------------------------
 
-    def assign(self, groups: Groups, **settings: Any) -> Groups:
+    def assign[Groups: Sequence[Sequence[Response]]](self, groups: Groups, **settings: Any) -> Groups:
         """Sets each `Response.advantage` from the rewards, as the configured algorithm does.
 
         Args:

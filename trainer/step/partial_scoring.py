@@ -5,8 +5,6 @@ and the first update computes its own old log-probabilities. An empty tensor sta
 a metric that would need it is not logged. See also `trainer.config.required_passes`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A response as step functions see it, and its conversion to what advantages, engines and metrics take."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -242,7 +240,7 @@ def require_float(value: Any, label: str) -> float:
     try:
         if not isinstance(value, str):
             return float(value.detach() if isinstance(value, Tensor) else value)
-    except (TypeError, ValueError, RuntimeError):
+    except TypeError, ValueError, RuntimeError:
         pass
     description = f"a tensor of shape {list(value.shape)}" if hasattr(value, "shape") else f"a {type(value).__name__}"
     raise ConfigError(f"{label} must be one number, not {description}")

@@ -1,7 +1,5 @@
 """Measures in how many groups the reward and its parts vary. Their means cannot show this."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from itertools import compress

@@ -5,8 +5,6 @@ responses is a fraction of that over all. So metrics over the kept samples would
 training.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence

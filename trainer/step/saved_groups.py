@@ -1,7 +1,5 @@
 """Follows the responses to a few problems through a training step, so that the trial can save them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 

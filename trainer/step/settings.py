@@ -1,7 +1,5 @@
 """What one call of a step function may change of the algorithm's settings, and the learning rate of each update."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -4,13 +4,10 @@
 be from someone else, so reading it can create only the classes below and those of the trial's custom code.
 """
 
-from __future__ import annotations
-
 import copy
 import io
 import pickle
 from collections.abc import Collection, Mapping
-from enum import Enum
 from typing import Any
 
 import torch
@@ -90,10 +87,6 @@ class _StepStatePickler(pickle.Pickler):
         super().__init__(file, protocol=4)
         self._tensors = tensors
         self._by_id = dict[int, tuple[int, Tensor]]()
-
-    def reducer_override(self, value: Any) -> Any:
-        """Some releases of Python 3.11 would save a member of an enumeration as a call of `getattr`."""
-        return (type(value), (value.value,)) if isinstance(value, Enum) else NotImplemented
 
     def persistent_id(self, value: Any) -> tuple[int, str, bool, bool] | None:
         if not isinstance(value, Tensor):

@@ -3,8 +3,6 @@
 The results go to the trial's `EffectTracker`. The built-in step is not checked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
 import torch

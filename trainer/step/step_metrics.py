@@ -1,7 +1,5 @@
 """Keeps count of what a step does, and turns it into the step's metrics."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -9,8 +9,6 @@ with the entropy, which is why vLLM's weights are compared directly. With the bu
 covers one response in 16.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import torch

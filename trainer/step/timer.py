@@ -1,7 +1,5 @@
 """Measures the phases of a step, and reports each one when it begins."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

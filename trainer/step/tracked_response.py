@@ -1,7 +1,5 @@
 """A response that records which line of a step function has set each field, and whether the function reads it."""
 
-from __future__ import annotations
-
 import copy
 import sys
 from collections.abc import Iterable

@@ -11,8 +11,6 @@ Whether a prompt is held out depends only on its text. So no held-out problem ca
 model's nor the policy's.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 ASDiv is by Miao, Liang and Su (2020), under CC BY-NC 4.0. minrl does not include it.
 """
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterator, Sequence

@@ -9,8 +9,6 @@ The base model is trained on a mix of such episodes and of guesses without the t
 reinforcement learning elicits the calls. Levels and held-out problems are as in `trainer.tasks.arithmetic`.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The preset `data` of the task for data files: the rows as they are, as reward functions of other trainers expect."""
 
-from __future__ import annotations
-
 from functools import partialmethod
 
 from minrl.trainer.tasks.math import MathTask

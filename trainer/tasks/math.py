@@ -9,8 +9,6 @@ several numbers in its reasoning. (For prompts that do not ask for a box, `take`
 data prepare` creates the datasets, and records whether their questions ask for a bare number.
 """
 
-from __future__ import annotations
-
 import logging
 import random
 from collections import Counter
@@ -19,7 +17,7 @@ from dataclasses import replace
 from enum import StrEnum
 from functools import cache, cached_property
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path
@@ -65,7 +63,6 @@ from minrl.trainer.rollout import Problem, Verdict
 log = logging.getLogger(__name__)
 
 DEFAULT_HELDOUT_NAME = "heldout"  # name of the held-out part of the training set
-W = TypeVar("W", bound=StrEnum)
 
 
 class MathTask:
@@ -594,7 +591,7 @@ def _compare_texts(pairs: Sequence[tuple[Reference, str]]) -> list[Verdict]:
     return [Verdict.correct if answer == reference.text else Verdict.wrong for reference, answer in pairs]
 
 
-def _parse_enum_setting(setting: str, value: str, enum_class: type[W]) -> W:
+def _parse_enum_setting[W: StrEnum](setting: str, value: str, enum_class: type[W]) -> W:
     if value not in list(enum_class):
         raise ConfigError(f"{setting}={value!r} is unknown: write {' or '.join(enum_class)}")
     return enum_class(value)

@@ -8,8 +8,6 @@ a part, which reinforcement learning needs. As in `trainer.tasks.arithmetic`, wh
 on its text.
 """
 
-from __future__ import annotations
-
 import operator
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence

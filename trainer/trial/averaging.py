@@ -5,8 +5,6 @@ is the power-function average of arXiv 2312.02696. Unlike a mean over a fixed wi
 it is also right for a trial that stops early, or that later takes more steps. Training never reads it.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Builds the components of a trial from its configuration: engine, sampler, task, and the order of problems."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from contextlib import ExitStack

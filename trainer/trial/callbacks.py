@@ -1,7 +1,5 @@
 """The interface through which checks and other features attach to a trial."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from minrl.trainer.records.directory import (

@@ -1,7 +1,5 @@
 """Saves a running trial: checkpoints in the background, and policies in Hugging Face format."""
 
-from __future__ import annotations
-
 import logging
 import shutil
 from concurrent.futures import Future, ThreadPoolExecutor

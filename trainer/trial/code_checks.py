@@ -1,7 +1,5 @@
 """Warns of custom code that keeps state outside the checkpoints, or has no effect."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from minrl.trainer.custom_code.isolation import SideEffectMonitor, reset_custom_modules

@@ -1,7 +1,5 @@
 """Runs edited custom modules again, in a process that opens several steps."""
 
-from __future__ import annotations
-
 import importlib
 import linecache
 from collections.abc import Mapping
@@ -58,7 +56,7 @@ def _find_editable_modules(config: TrialConfig) -> dict[str, Path]:
     for _, name in list_custom_code_settings(config):
         try:
             module, file = resolve_module_and_file(name)
-        except (ConfigError, ValueError):  # it has no file, like a notebook's __main__, or loading reports it
+        except ConfigError, ValueError:  # it has no file, like a notebook's __main__, or loading reports it
             continue
         if not is_site_packages_or_stdlib(module_import_root(module_import_name(module, file), file)):
             files |= find_module_dependencies(module, file)

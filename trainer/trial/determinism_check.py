@@ -4,8 +4,6 @@ On a CPU they are equal with a fixed number of threads. On a GPU, torch sums in 
 asked for deterministic kernels (`trainer.config.device.configure_determinism`), and some operations have none.
 """
 
-from __future__ import annotations
-
 import copy
 import hashlib
 import logging

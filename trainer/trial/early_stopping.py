@@ -1,7 +1,5 @@
 """Ends a trial before its last step if a metric reaches its target or falls below its bound, or the user stops it."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The ways in which a trial ends: it finishes, is interrupted, or fails."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -66,7 +64,7 @@ def record_any_exit(trial: RunningTrial) -> Iterator[None]:
     except GeneratorExit:
         _interrupt_between_steps(trial)
         raise
-    except (KeyboardInterrupt, SystemExit):  # within a step, whose partial result must not be saved
+    except KeyboardInterrupt, SystemExit:  # within a step, whose partial result must not be saved
         trial.end(LifecycleState.interrupted)
         raise
     except NewProcessError as error:

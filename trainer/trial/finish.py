@@ -5,8 +5,6 @@ evaluation. It comes last, so it cannot affect anything else that the trial comp
 A named evaluation with the same settings samples the same responses later, from the saved policies.
 """
 
-from __future__ import annotations
-
 import shutil
 import time
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Estimates what a trial needs of the GPUs that it can get. These may differ from the one that it was planned for."""
 
-from __future__ import annotations
-
 from functools import cache
 
 from minrl.core.nonfatal import warn_on_error

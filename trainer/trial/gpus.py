@@ -5,8 +5,6 @@ hold together. It lasts while any of them does, or while a process of its comman
 programs use. Under Slurm, a runner sees only the GPUs of its job.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 import os
@@ -311,7 +309,7 @@ def _edit_reservations() -> Iterator[_Reservations]:
     with hold_file_lock(file.with_suffix(".lock")):
         try:
             reservations = _Reservations(stored := read_json(file))
-        except (FileNotFoundError, ValueError, KeyError, TypeError, AttributeError):
+        except FileNotFoundError, ValueError, KeyError, TypeError, AttributeError:
             reservations = _Reservations(stored := {"uses": [], "freed_at": {}})
         yield reservations
         if (edited := {"uses": list(map(asdict, reservations.uses)), "freed_at": reservations.freed_at}) != stored:

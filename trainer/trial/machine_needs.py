@@ -3,8 +3,6 @@
 It reads no data and no weights. A setting is suggested only if the check passes with it.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace

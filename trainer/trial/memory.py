@@ -1,7 +1,5 @@
 """Measures and frees the memory of a process that runs several trials, one after the other."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import re
@@ -81,7 +79,7 @@ def _resident_bytes() -> int:
     """The bytes that this process holds now. On a Linux without /proc, its peak stands in for them."""
     try:
         return int(psutil.Process().memory_info().rss)
-    except (psutil.Error, OSError):
+    except psutil.Error, OSError:
         return _peak_resident_bytes()
 
 

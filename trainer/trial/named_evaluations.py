@@ -3,8 +3,6 @@
 The trial's own status stays as it is. `TrialRecord.job_record` has that of this work.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import socket
@@ -65,7 +63,7 @@ log = logging.getLogger(__name__)
 
 def run_named_evaluations(
     path: Path, evaluations: Sequence[NamedEvaluation], bases_dir: Path
-) -> Generator[TrialStatus, None, None]:
+) -> Generator[TrialStatus]:
     """Locks the trial in `path`, and yields its status after each evaluation. An error is recorded, and raised.
 
     Their code runs without a further check. A killed process loses only the evaluation that it has not finished.

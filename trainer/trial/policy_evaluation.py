@@ -1,7 +1,5 @@
 """Evaluates a running trial's policy on its held-out problems."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from minrl.core import keys

@@ -4,8 +4,6 @@ Imports torch only for a trial that asks for a GPU, or has a given model or cust
 that has not changed are not repeated (`trainer.config.check_cache`).
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -286,7 +284,7 @@ def count_task_heldout_problems(config: TrialConfig) -> int | None:
     """The number of held-out problems of the task; None if it cannot load here, which the checks report."""
     try:
         return len(load_task(config.task).heldout())
-    except (ConfigError, ValueError):
+    except ConfigError, ValueError:
         return None
 
 

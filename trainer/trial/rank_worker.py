@@ -3,8 +3,6 @@
 Rank 0's part is in the trial's process. The others run as `python -m minrl.trainer.trial.rank_worker`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import torch

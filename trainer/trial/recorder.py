@@ -1,7 +1,5 @@
 """Writes a running trial's metrics and status to its folder, and starts the trackers that follow the folder."""
 
-from __future__ import annotations
-
 import math
 import os
 import socket

@@ -1,7 +1,5 @@
 """Starts or resumes a trial: opens its folder, loads its models, and restores its newest checkpoint."""
 
-from __future__ import annotations
-
 from minrl.core.errors import MachineError
 from minrl.core.gitignore import ignore_in_git_if_new
 from minrl.core.keys import SINGLE

@@ -11,8 +11,6 @@ is killed, the next call repeats the steps since the last checkpoint, bit for bi
 the step or evaluation whose custom code it may have disturbed (`trainer.custom_code.stop_signals`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
@@ -55,7 +53,7 @@ def run_trial(
     on_phase: Callable[[int, str], None] | None = None,
     base: str | None = None,
     forks: ForkPlan = NO_FORKS,
-) -> Generator[TrialStatus, None, None]:
+) -> Generator[TrialStatus]:
     """Locks the folder `path`, and runs its trial. `TrialSetup` explains the arguments.
 
     Raises `ConfigError` if another process runs the trial.
@@ -65,7 +63,7 @@ def run_trial(
         yield from run_locked_trial(setup)
 
 
-def run_locked_trial(setup: TrialSetup, callbacks: Sequence[TrialCallback] = ()) -> Generator[TrialStatus, None, None]:
+def run_locked_trial(setup: TrialSetup, callbacks: Sequence[TrialCallback] = ()) -> Generator[TrialStatus]:
     """Runs a trial from its newest checkpoint to its end, and yields its status after every step.
 
     A finished trial yields its status once. An error is recorded as `failed`, and raised. A loss that is not finite

@@ -1,7 +1,5 @@
 """What a trial starts with, and what it holds while it runs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path

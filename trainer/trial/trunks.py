@@ -8,8 +8,6 @@ vLLM and DeepSpeed never free all of their models. With them, a trial therefore 
 a trunk, and the sweep starts it again.
 """
 
-from __future__ import annotations
-
 import shutil
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator
@@ -36,7 +34,7 @@ from minrl.trainer.trial.callbacks import TrialCallback
 from minrl.trainer.trial.state import RunningTrial, TrialSetup
 
 POLL_INTERVAL_S = 1.0
-StatusStream = Generator[TrialStatus, None, None]
+StatusStream = Generator[TrialStatus]
 TrainFunction = Callable[[TrialSetup], StatusStream]  # runs a trial in a folder that the caller has locked
 
 
@@ -78,7 +76,7 @@ class TrunkManager:
         self.has_taken_over = False
         self._forks = NO_FORKS
 
-    def prepare(self, forks: ForkPlan) -> Generator[str, None, None]:
+    def prepare(self, forks: ForkPlan) -> Generator[str]:
         """Trains or waits for the trial's trunks, and yields a progress message after each step.
 
         Raises `DivergedError` if the trunk of a fork diverges.

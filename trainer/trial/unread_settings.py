@@ -1,7 +1,5 @@
 """Finds settings that a custom function gets, or should get, and never reads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from minrl.trainer.algorithm.custom_functions import load_advantage_function, load_loss_function, load_step_function

@@ -5,7 +5,7 @@ runs:
   steps:
     - uses: actions/setup-python@v5
       with:
-        python-version: "3.11"
+        python-version-file: .python-version
     # PyTorch's default build brings several gigabytes of CUDA libraries.
     - name: Remove tools that the tests do not use
       shell: bash

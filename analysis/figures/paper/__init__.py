@@ -4,8 +4,6 @@ They are from version 2, for comparison with the user's runs: table 1, and the c
 model read these curves off the paper's pictures.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pandas as pd

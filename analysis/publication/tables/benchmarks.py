@@ -1,7 +1,5 @@
 """Adds differences from a baseline to the table of variants by benchmarks, and writes such a table as text."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass
 from math import isnan, nan

@@ -1,7 +1,5 @@
 """Creates result tables in the format of the paper's table 1, with intervals, and the paper's own table."""
 
-from __future__ import annotations
-
 import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons

@@ -1,7 +1,5 @@
 """Creates tables of late means for each seed of each variant."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Creates the table of the standard deviation between seeds, by variant and step."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from minrl.analysis.figures.panels import make_held_out_panel

@@ -1,7 +1,5 @@
 """Tables that authors show next to a comparison: the gain from step 0, variants by conditions, and best checkpoints."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial

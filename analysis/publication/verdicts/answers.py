@@ -4,8 +4,6 @@ The sentence uses only the planned tests of the claims file, with their correcti
 because claims files number and group their claims differently. A change without such a test gets only its interval.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

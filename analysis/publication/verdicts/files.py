@@ -1,7 +1,5 @@
 """Writes verdicts to files. HTML comes from `render_verdicts_page`; Markdown, CSV and JSON are made here."""
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -1,7 +1,5 @@
 """Renders the page of `minrl literature` as HTML and Markdown."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Renders the verdicts as one HTML page, which needs no network and can be printed."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

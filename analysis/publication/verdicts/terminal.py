@@ -1,7 +1,5 @@
 """Renders verdicts for the terminal: the short form, and the table with a row for each test of each claim."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from textwrap import wrap
 

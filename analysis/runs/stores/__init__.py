@@ -1,7 +1,5 @@
 """Reads the runs of sweeps from trial folders and from MLflow's stores."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Reads artifacts of runs: files in a local folder, and JSON objects from any store."""
 
-from __future__ import annotations
-
 import json
 import logging
 from pathlib import Path

@@ -5,8 +5,6 @@ cached with the stamp that the store gave it. A run with a new stamp, or without
 running sweep are never outdated. The cache contains all metrics, whichever were requested first.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Mapping, Sequence
@@ -86,7 +84,7 @@ def _load_cache_file(file: Path) -> tuple[MetricHistory | None, Mapping[str, str
             table = parquet.read(use_threads=False)
         stamps: dict[str, str] = json.loads((table.schema.metadata or {})[_STAMPS_KEY])
         return MetricHistory.from_arrow(table), stamps
-    except (OSError, KeyError, ValueError, pa.ArrowException):
+    except OSError, KeyError, ValueError, pa.ArrowException:
         return None, {}
 
 

@@ -1,7 +1,5 @@
 """Reads a sweep from its trial folders, and from MLflow only what they lack."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

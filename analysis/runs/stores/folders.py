@@ -1,7 +1,5 @@
 """Reads the folders of trials, with the same results as their copies in MLflow. Writes nothing."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import logging

@@ -3,8 +3,6 @@
 Ten million values must fit into memory, so runs and metrics are indices into two short lists of names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """Reads one sweep of an MLflow store, which may have others of the same name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Opens an MLflow store for reading, and explains its errors."""
 
-from __future__ import annotations
-
 import sqlite3
 import sys
 from collections.abc import Iterator

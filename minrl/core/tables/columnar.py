@@ -1,7 +1,5 @@
 """Reads Parquet and Arrow files in batches with pyarrow, and Excel workbooks with pandas."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads CSV and TSV files. Cells stay text, with their white space. Pure."""
 
-from __future__ import annotations
-
 import csv
 import io
 import re

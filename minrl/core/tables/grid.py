@@ -1,7 +1,5 @@
 """Turns the cells of a sheet into a table: finds the header below a title, and drops empty rows and columns. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any

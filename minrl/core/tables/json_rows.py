@@ -1,7 +1,5 @@
 """Reads JSON that has an object for each row: in a list, or on a line each."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Iterator
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """Opens a table with the reader that its suffix names."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The common form of all tables, and the comparison of column names."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

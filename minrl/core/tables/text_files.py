@@ -1,7 +1,5 @@
 """Reads text files within the limits of `core.limits`. A file whose name ends in ``.gz`` is unpacked."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import zlib

@@ -9,30 +9,28 @@
 `evidence.sum_per_use(values)` goes back from tokens to uses. A type checker checks the type, but not the axis.
 """
 
-from __future__ import annotations
-
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
 # For functions that work on any axis.
-Floats: TypeAlias = NDArray[np.floating[Any]]
-Ints: TypeAlias = NDArray[np.integer[Any]]
-Mask: TypeAlias = NDArray[np.bool_]
+type Floats = NDArray[np.floating[Any]]
+type Ints = NDArray[np.integer[Any]]
+type Mask = NDArray[np.bool_]
 
-ResponseFloats: TypeAlias = Floats
-ResponseInts: TypeAlias = Ints
-ResponseMask: TypeAlias = Mask
+type ResponseFloats = Floats
+type ResponseInts = Ints
+type ResponseMask = Mask
 
-UseFloats: TypeAlias = Floats
-UseInts: TypeAlias = Ints
-UseMask: TypeAlias = Mask
+type UseFloats = Floats
+type UseInts = Ints
+type UseMask = Mask
 
-TokenFloats: TypeAlias = Floats
-TokenInts: TypeAlias = Ints
-TokenMask: TypeAlias = Mask
+type TokenFloats = Floats
+type TokenInts = Ints
+type TokenMask = Mask
 
 # Positions on an axis, of any number.
-ResponseIndices: TypeAlias = Ints
-UseIndices: TypeAlias = Ints
+type ResponseIndices = Ints
+type UseIndices = Ints

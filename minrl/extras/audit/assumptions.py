@@ -1,7 +1,5 @@
 """Checks two things that a formula takes for granted: the policy has sampled the responses, and its layers learn."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Advantages, averages and KL terms come from the trainer's own functions. Forms t
 mistakes that are easy to make.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -274,14 +272,14 @@ class FormulaCandidates:
         evidence = self._evidence
         full_lengths = np.array([len(response.tokens) for response in self._sampled])
         is_cut_off = evidence.get_response_column("is_cut_off")
-        hidden = {
+        hidden_by_mask: dict[str, int | ResponseInts | ResponseMask] = {
             "none": 0,
             "cut_off": np.where(is_cut_off, full_lengths, 0),
             "end": ~is_cut_off,
             "last": 1,
             "first": 1,
-        }[mask]
-        response_lengths = full_lengths - hidden if counts == "trained" else full_lengths
+        }
+        response_lengths = full_lengths - hidden_by_mask[mask] if counts == "trained" else full_lengths
         use_lengths = response_lengths[evidence.source]
         if counts.endswith("prompt"):
             use_lengths = use_lengths + np.array([len(use.prompt) - 1 for use in self._uses])

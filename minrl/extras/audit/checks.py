@@ -4,8 +4,6 @@ The result of a check is a dictionary of fields. Its field "finding" is a key of
 keys, so they never change. The descriptions may.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from minrl.extras.audit.formula import Fields, PartDescriptions, PartFields

@@ -1,7 +1,5 @@
 """Says in words what the tokens' weights reveal if no formula explains them, and what a run could not see."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 

@@ -5,8 +5,6 @@ probe records the gradient of each token's last hidden state. With the model's h
 two weights, and the temperature. What remains shows whether the gradient is such a sum at all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -20,6 +18,7 @@ from torch import Tensor
 
 from minrl.extras.audit.arrays import (
     Floats,
+    Ints,
     ResponseFloats,
     ResponseInts,
     TokenFloats,
@@ -111,7 +110,8 @@ class GradientEvidence:
     def correct_in_group(self) -> ResponseInts:
         """For each sampled response, the number of correct responses in its group."""
         groups: ResponseInts = self.get_response_column("group")
-        return np.bincount(groups, self.get_response_column("is_correct")).astype(int)[groups]
+        counts: Ints = np.bincount(groups, self.get_response_column("is_correct")).astype(int)
+        return counts[groups]
 
     def get_response_column(self, name: str) -> NDArray[Any]:
         """The attribute `name` of all sampled responses, as an array [responses]."""

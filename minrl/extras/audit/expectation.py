@@ -1,7 +1,5 @@
 """Compares a measured formula with the expected one. The search never sees the expectation."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Translates between formulas and minrl's settings, and writes the sweep that tests whether a difference matters."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache

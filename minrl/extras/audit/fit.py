@@ -7,8 +7,6 @@ It keeps two rules:
 - The search does not know what the user expects. So each value that it returns comes from the run.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
@@ -22,6 +20,7 @@ from minrl.extras.audit.arrays import (
     ResponseMask,
     TokenFloats,
     UseFloats,
+    UseInts,
     UseMask,
 )
 from minrl.extras.audit.candidates import NO_KL_REWARD, FormulaCandidates, KlReward
@@ -345,7 +344,7 @@ class FormulaSearch:
         is_nonzero: UseMask = token_fit.weight != 0
         weight = token_fit.weight[is_nonzero]
         pass_numbers = {backward: number for number, backward in enumerate(evidence.recording.passes)}
-        labels = np.array([pass_numbers[use.row.backward] for use in evidence.recording.uses])[is_nonzero]
+        labels: UseInts = np.array([pass_numbers[use.row.backward] for use in evidence.recording.uses])[is_nonzero]
         if len(weight) - len(set(labels)) < MIN_SPARE_USES:  # tiny micro-batches would fit anything
             labels = evidence.version[is_nonzero]
         log_lengths = subtract_means(np.log(evidence.sum_per_use(token_fit.stages.is_trained)[is_nonzero]), labels)

@@ -7,8 +7,6 @@ The weight of a token in the objective is
 Formulas are compared by their `fields`. The words of their `parts` are only for display, and may change.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace

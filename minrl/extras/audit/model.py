@@ -4,8 +4,6 @@ Two of its dimensions are set by hand. One is constant, and keeps the model from
 EOS token. The other marks letters, and lets a response end only after one. So each response can be found in any row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path

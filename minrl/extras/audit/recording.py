@@ -4,8 +4,6 @@ A *version* of the policy is the number of updates before it. A *batch* is the r
 backward passes. A *use* is one appearance of a response in a backward pass.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import Counter, defaultdict

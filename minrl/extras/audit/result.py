@@ -1,7 +1,5 @@
 """The answer of an audit, as text and as JSON."""
 
-from __future__ import annotations
-
 import json
 import math
 import shlex

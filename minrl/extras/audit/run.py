@@ -1,7 +1,5 @@
 """One audit, from the user's command to the answer."""
 
-from __future__ import annotations
-
 import re
 import tempfile
 from collections.abc import Sequence

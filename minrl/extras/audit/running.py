@@ -1,7 +1,5 @@
 """Runs the user's command with the probe, and says why if it has recorded nothing that an audit can use."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -18,8 +18,6 @@ four tokens. The trainer has a k2 loss of 0.1, clips at 1.2, and gives each toke
 tests/extras/audit/test_worked_example.py runs this example. `arrays` explains the axes.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -273,9 +271,9 @@ class SearchStages:
         factors = policy.weight[is_measured] / use_weight[is_measured]
         low = high = None
         if factors.min() > 1.001 * ratio[is_measured].min():
-            low = round_to_fewest_digits(factors.min(), 1e-4)
+            low = round_to_fewest_digits(float(factors.min()), 1e-4)
         if factors.max() < 0.999 * ratio[is_measured].max():
-            high = round_to_fewest_digits(factors.max(), 1e-4)
+            high = round_to_fewest_digits(float(factors.max()), 1e-4)
         if low is None and high is None:
             return {}
         return {

@@ -4,8 +4,6 @@ The new seeds form a separate sweep with only the variants that the claims compa
 every test of its runs is corrected for these claims only, and never includes the seeds that suggested them.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -8,8 +8,6 @@ A more precise evaluation can replace seeds. It is chosen once, before the first
 All later seeds are evaluated in the same way. `benchmarks/precise_first.py` measures the error rate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from itertools import count, islice

@@ -1,7 +1,5 @@
 """Estimates how many seeds decide the claims of a sweep, for `minrl sweep --dry-run --details`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from minrl.analysis.claims.catalogue import ClaimCatalogue

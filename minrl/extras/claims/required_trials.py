@@ -3,8 +3,6 @@
 Nothing is run, and no results are read. Trials are paired like their runs in `minrl claims`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path

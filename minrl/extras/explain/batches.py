@@ -1,7 +1,5 @@
 """The gradients of one batch: those of each variant by kind of response, and those of length and entropy."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

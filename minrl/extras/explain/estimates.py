@@ -4,8 +4,6 @@ Each estimate is a function of a few inner products between batches. Those of tw
 updates have in common, without their noise. Intervals come from the jackknife, which leaves out one batch at a time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -56,7 +54,7 @@ def off_diagonal_mean(products: Array) -> float:
 
 def diagonal_mean(products: Array) -> np.float64:
     """The mean over single batches. As a NumPy number, it gives NaN in a division of zeros."""
-    return np.float64(products.trace() / len(products))
+    return np.float64(float(products.trace()) / len(products))
 
 
 def _compute_inner_products(first: Tensor, second: Tensor) -> Array:

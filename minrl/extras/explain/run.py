@@ -1,7 +1,5 @@
 """Explains a sweep: samples the batches, compares the variants' updates on them, and saves the result."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Gradients on a random sample of the weights, so that memory does not grow with the size of the model."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Finds the sweep's variants and the checkpoint at which they are compared, and loads it without changing a trial."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from importlib.util import find_spec as find_module

@@ -1,7 +1,5 @@
 """Takes a variant's step on responses that all variants share, and records its losses in place of its updates."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NoReturn, cast

@@ -5,8 +5,6 @@ the conditions of a comparison need: the `Provenance` of each run, the metrics t
 its problems.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """The result of `minrl compare --require --json`. docs/reference/gate.md describes every field."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from minrl.analysis.compare.comparisons import Comparisons

@@ -12,8 +12,6 @@ the test, none of them has failed, and they collapse no more often than the base
 ahead of every run of the baseline does not count as a collapse.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -407,7 +405,7 @@ def estimate_margin_power(requirement: Requirement, difference: PairedDifference
     allowed_drop = -requirement.margin if requirement.at_least else requirement.margin
     if estimate is None or not estimate.df or not sd > 0 or allowed_drop < 0:
         return None
-    se = sd * np.sqrt(sum(1 / count for count in difference.counts))
+    se: float = sd * np.sqrt(sum(1 / count for count in difference.counts))
     if difference.method is ComparisonMethod.paired:  # pairing may remove much of the spread
         se = min(se, as_float(estimate.se))
     return compute_margin_power(allowed_drop, sd, se, estimate.df) if se else None

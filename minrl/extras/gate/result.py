@@ -1,7 +1,5 @@
 """The result of requirements on a new variant: an exit code for CI, lines for people, and a record for programs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Summarises a gate in Markdown, for a pull request."""
 
-from __future__ import annotations
-
 from minrl.analysis.compare.conditions import describe_unchecked
 from minrl.analysis.compare.difference import (
     PairedDifference,

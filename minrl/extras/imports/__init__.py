@@ -10,8 +10,6 @@
 This module has `LoggedRun`, the form in which all of them pass runs.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
@@ -124,7 +122,7 @@ def _rows_to_float_columns(rows: list[list[Any]]) -> Iterable[Floats]:
     if all(type(value) in (float, int) for value in rows[0]):
         try:
             return np.array(rows, np.float64).T.copy()
-        except (TypeError, ValueError, OverflowError):  # another row contains text or a list
+        except TypeError, ValueError, OverflowError:  # another row contains text or a list
             pass
     return np.array([[_float_or_nan(value) for value in row] for row in rows], np.float64).T.copy()
 

@@ -1,7 +1,5 @@
 """Recognises the files of `minrl compare --save-baseline`, so that they are not read as logs of another tool."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Reads the file of `minrl compare --save-baseline` as an imported study."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Finds mistakes that would make a comparison of logged runs wrong."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Finds out how the runs of another tool have ended: done, diverged, or early."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace

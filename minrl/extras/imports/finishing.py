@@ -1,7 +1,5 @@
 """Gives each run of another tool its seed and state, places values without a step, and collects what checks need."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import count

@@ -1,11 +1,9 @@
 """Groups values by a key, and the rows of a table by their columns."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise, takewhile
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 import numpy.typing as npt
@@ -13,12 +11,10 @@ import pandas as pd
 
 from minrl.analysis.runs.stores.history import Ints
 
-Key = TypeVar("Key")
-Value = TypeVar("Value")
 Mask = npt.NDArray[np.bool_]
 
 
-def group_into_lists(pairs: Iterable[tuple[Key, Value]]) -> defaultdict[Key, list[Value]]:
+def group_into_lists[Key, Value](pairs: Iterable[tuple[Key, Value]]) -> defaultdict[Key, list[Value]]:
     """Groups the values by key, in the order in which keys appear. A missing key gives an empty list."""
     groups = defaultdict(list)
     for key, value in pairs:
@@ -26,7 +22,7 @@ def group_into_lists(pairs: Iterable[tuple[Key, Value]]) -> defaultdict[Key, lis
     return groups
 
 
-def group_into_sets(pairs: Iterable[tuple[Key, Value]]) -> defaultdict[Key, set[Value]]:
+def group_into_sets[Key, Value](pairs: Iterable[tuple[Key, Value]]) -> defaultdict[Key, set[Value]]:
     return defaultdict(set, {key: set(values) for key, values in group_into_lists(pairs).items()})
 
 

@@ -1,7 +1,5 @@
 """Spells the names of variants and the values of axes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 

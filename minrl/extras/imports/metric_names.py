@@ -10,8 +10,6 @@ Checked in the sources of TRL (0.14 to 1.20), verl (0.2 to 0.9), ms-swift (3.4, 
 - `objective/kl` and `objective/entropy` of TRL's PPO are sums over the tokens of a response.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence

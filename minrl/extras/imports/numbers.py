@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 import unicodedata
 from typing import Any
@@ -49,7 +50,7 @@ def parse_numeric_column(column: pd.Series[Any]) -> Floats | None:
     for index, cell in enumerate(cells):
         try:
             values[index] = np.nan if cell is None else _parse_number(cell, has_decimal_comma)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return None
     return values
 
@@ -81,7 +82,7 @@ def is_missing(value: object) -> bool:
     """Whether a cell is empty or contains a word for a missing value."""
     if isinstance(value, str):
         return value.strip().lower() in _MISSING_WORDS
-    return value is None or value is pd.NA or value is pd.NaT or (isinstance(value, float) and np.isnan(value))
+    return value is None or value is pd.NA or value is pd.NaT or (isinstance(value, float) and math.isnan(value))
 
 
 def _parse_number(cell: Any, has_decimal_comma: bool) -> float:

@@ -4,8 +4,6 @@ A file has parts, such as tables. A part has pieces: the values of one run on on
 a family. When each piece has its variant and seed, the pieces of each run are joined.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property

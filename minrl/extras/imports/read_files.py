@@ -1,7 +1,5 @@
 """Reads files by their study file, or else by detection. A detected reading that is in doubt becomes a draft."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections import defaultdict

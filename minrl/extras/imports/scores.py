@@ -1,7 +1,5 @@
 """Keeps the result on each problem next to its mean, until it is in the table of a study."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Converts logged runs to minrl's data frames, which all commands on results read."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Shows the result of an import in the terminal: variants and seeds, and the names of metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from minrl.analysis.runs.replicates import format_seed_ranges

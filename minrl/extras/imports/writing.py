@@ -1,7 +1,5 @@
 """Writes an imported study as an archive to the runs folder, where all commands find it by its name."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import numpy as np

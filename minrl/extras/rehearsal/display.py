@@ -1,7 +1,5 @@
 """Prints the measurements and the conclusion of a rehearsal."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 

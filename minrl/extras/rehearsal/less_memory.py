@@ -1,7 +1,5 @@
 """Settings to try after a rehearsal has run out of memory. None of them changes what a trial computes."""
 
-from __future__ import annotations
-
 from operator import attrgetter
 
 from minrl.trainer.config import EngineConfig, RolloutConfig, TrialConfig

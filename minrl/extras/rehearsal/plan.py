@@ -1,7 +1,5 @@
 """Chooses the trials to rehearse, and makes them short. Without the GPUs, it also makes them small."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from importlib.metadata import packages_distributions, version

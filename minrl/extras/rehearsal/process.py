@@ -1,7 +1,5 @@
 """Runs the stages of a trial's rehearsal in processes of their own, and follows their events and their memory."""
 
-from __future__ import annotations
-
 import json
 import math
 import os

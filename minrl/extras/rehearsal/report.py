@@ -3,8 +3,6 @@
 It is built from a list of allowed fields. Any error or warning may quote a key, so their text stays in the local log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from enum import Enum

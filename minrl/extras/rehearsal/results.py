@@ -1,7 +1,5 @@
 """What a rehearsal has found."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Rehearses a sweep: one short trial for each path that its variants take through the trainer."""
 
-from __future__ import annotations
-
 import shutil
 import time
 import uuid

@@ -1,7 +1,5 @@
 """Works out the time and disk space of a sweep from what its rehearsal has measured."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

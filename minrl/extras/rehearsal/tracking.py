@@ -1,7 +1,5 @@
 """Checks that MLflow has received a rehearsed trial, and deletes its run afterwards."""
 
-from __future__ import annotations
-
 from minrl.core.addresses import format_store_error
 from minrl.trainer.records.directory import REHEARSALS_DIR, TrialRecord
 from minrl.trainer.records.tracking.contents import read_mirror_file

@@ -1,7 +1,5 @@
 """Writes the sweep file in which each variant has its own best settings."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import chain, count

@@ -4,8 +4,6 @@ Each variant is trained at each value, so all have equally many trials. A Bayesi
 other values for each variant, and saves trials only if there are many settings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any

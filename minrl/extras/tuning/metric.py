@@ -1,7 +1,5 @@
 """Checks the metric of a tuning before any trial is trained, as far as its name allows."""
 
-from __future__ import annotations
-
 import re
 
 from minrl.analysis.measures.endpoints import ENDPOINTS, get_endpoint

@@ -4,8 +4,6 @@ The trials are an ordinary sweep, NAME_tuning. Its seeds and evaluated problems 
 several noisy accuracies is too high: only the tuned sweep measures how good the chosen settings are.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The order of a search: a trunk or teacher is tuned before the variants that use it, and then held fixed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path

@@ -3,8 +3,6 @@
 Without a finished trial of the same scale, there is no estimate.
 """
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Iterable, Sequence
@@ -144,7 +142,7 @@ def _measure_trial_speed(row: TrialRow) -> tuple[float, float, float] | None:
             return None
         training_flops *= max(row.step, 1) / row.steps  # it may have ended early
         phase_seconds = [_sum_timings(record, name) for name in TIMED_PHASES]
-    except (DamagedError, FileNotFoundError):
+    except DamagedError, FileNotFoundError:
         return None
     if not all(phase_seconds):  # from before there were these metrics
         seconds_per_flop = seconds / (training_flops + evaluation_flops)

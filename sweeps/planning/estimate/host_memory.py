@@ -1,7 +1,5 @@
 """How many trials fit into this machine's available memory at the same time."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Adds up the estimated time and disk space of trials. Every command takes the price of a sweep from here."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path

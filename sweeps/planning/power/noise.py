@@ -3,8 +3,6 @@
 docs/reference/sweeps.md gives the sources of the assumed values.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """The pilot of the paper's study: a few trials on other seeds, which show whether the study is worth running."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Counts the seeds of a sweep, and warns if they are too few. Every dry run needs this, so it imports no pandas."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

@@ -3,8 +3,6 @@
 It draws the endpoints of many studies, and decides them with the code of `minrl claims`.
 """
 
-from __future__ import annotations
-
 from functools import cache
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Prints what the seeds of a sweep can decide, for `minrl init` and `--dry-run --details`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Checks a Ray cluster before anything is written: whether it answers, and whether its nodes can run the trials."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket
@@ -28,7 +26,8 @@ from minrl.trainer.trial.machine_needs import find_gpu_misfits
 
 CONNECT_TIMEOUT_S = 60.0  # a head node that is busy or has just started may need many seconds
 SOCKET_TIMEOUT_S = 3.0  # for connecting to the port
-AUTH_ERROR_TEXT = "InvalidAuthToken"  # Ray's error for a token that is wrong, or missing on one side
+# Ray's errors for a token that is wrong, or missing on one side.
+AUTH_ERROR_TEXTS = ("InvalidAuthToken", "Token authentication is enabled on this client")
 NOT_RAY_ERROR_TEXT = (
     "Failed to connect to GCS"  # Ray's first message, after five seconds, if the port belongs to another program
 )
@@ -111,21 +110,28 @@ def _inspect_nodes(address: str, marker: str) -> list[dict[str, Any]]:
         ):
             _wait_for_inspection(process, stdout_file, stderr_file, address)
         if process.returncode:
-            reason = next(reversed(stderr_file.read_text(errors="replace").splitlines()), "it says nothing")
+            stderr = stderr_file.read_text(errors="replace")
+            _check_token(stderr, address)
+            reason = next(reversed(stderr.splitlines()), "it says nothing")
             raise ConfigError(f"no Ray cluster answers at --address {address} ({reason})")
         nodes: list[dict[str, Any]] = json.loads(stdout_file.read_text().splitlines()[-1])
         return nodes
+
+
+def _check_token(stderr: str, address: str) -> None:
+    if any(text in stderr for text in AUTH_ERROR_TEXTS):
+        raise ConfigError(
+            f"this machine lacks the token of the Ray cluster at --address {address}: set RAY_AUTH_MODE=token, and "
+            "RAY_AUTH_TOKEN to what `ray get-auth-token` prints on the cluster. For a cluster without a token, set "
+            "RAY_AUTH_MODE=disabled"
+        )
 
 
 def _wait_for_inspection(process: subprocess.Popen[bytes], stdout_file: Path, stderr_file: Path, address: str) -> None:
     started_at = time.monotonic()
     while process.poll() is None:
         stderr = stderr_file.read_text(errors="replace")
-        if AUTH_ERROR_TEXT in stderr:
-            raise ConfigError(
-                f"the Ray cluster at --address {address} rejects this machine's token: set RAY_AUTH_MODE=token, and "
-                "RAY_AUTH_TOKEN to what `ray get-auth-token` prints on the cluster, or both as they are there"
-            )
+        _check_token(stderr, address)
         waited = time.monotonic() - started_at
         connected = CONNECTED in stdout_file.read_text()
         if not connected and (NOT_RAY_ERROR_TEXT in stderr or waited > CONNECT_TIMEOUT_S):

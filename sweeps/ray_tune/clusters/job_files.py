@@ -1,7 +1,5 @@
 """Copies the user's files that a sweep needs on a cluster into the folder of its job."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

@@ -1,7 +1,5 @@
 """Runs sweeps as jobs on a Ray cluster, which can be submitted, followed and stopped from any machine."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -7,8 +7,6 @@ only on standard error, and cannot be interrupted. The function that runs on the
 sends its code: a node may lack minrl. What it needs is imported there.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import sys

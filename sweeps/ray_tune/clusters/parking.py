@@ -4,8 +4,6 @@ Ray cannot be asked for any GPU but one. So a process that Ray has put there doe
 holds these resources while the job starts again, and Ray has to choose others.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Sequence
 

@@ -6,8 +6,6 @@
 Ray still runs then. SIGUSR2 ends the command, with all processes that it has started.
 """
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -5,8 +5,6 @@
 Only the head node needs this.
 """
 
-from __future__ import annotations
-
 import sys
 
 from ray.scripts import scripts

@@ -1,7 +1,5 @@
 """Measures a sweep's folder, and deletes the weights of finished trials if the user asks for that."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Files of running trials are never changed. Only temporary files are deleted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What `minrl doctor` finds, and how it applies a repair."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path

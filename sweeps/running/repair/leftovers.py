@@ -1,7 +1,5 @@
 """Handles what earlier runs of a sweep have left: processes, unfinished trials, and trials of other code."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Lists and removes retired trials: those that a sweep has started, and that its plan no longer has."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -45,7 +43,7 @@ def _find_retired_trials(sweep_dir: Path) -> Iterator[RetiredTrial]:
     try:
         entries = (read_plan(sweep_dir) or {}).get("trials")
         newest = read_submissions(sweep_dir, limit=1)
-    except (DamagedError, OSError):  # reported as a fault
+    except DamagedError, OSError:  # reported as a fault
         return
     if not entries:
         return

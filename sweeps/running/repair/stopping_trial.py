@@ -1,7 +1,5 @@
 """Stops sweeps until they are run again, or some of their trials for good."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 MLflow is imported only if there is a store to check, because this takes seconds.
 """
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

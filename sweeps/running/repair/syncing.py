@@ -1,7 +1,5 @@
 """Implements `minrl sync`: compares sweeps with MLflow's store, and sends missing points and files."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Checks all files of one trial. No repair deletes a file, or makes a finished trial train again."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -191,5 +189,5 @@ class _TrialCheck:
 def _read_intact_origin(file: Path) -> Origin | None:
     try:
         return Origin.from_dict(read_checksummed_json(file))
-    except (DamagedError, FileNotFoundError):
+    except DamagedError, FileNotFoundError:
         return None

@@ -5,8 +5,6 @@ never removed, and the highest number counts. So a worker that sees an outdated 
 another one has.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
@@ -116,7 +114,7 @@ class LeaseManager:
         path = _get_lease_path(trial, number)
         try:
             lease = self._released.get(path) or TrialLease(**self._shared.read(path))
-        except (FileNotFoundError, ValueError, TypeError):  # the trial's status still shows whether it runs
+        except FileNotFoundError, ValueError, TypeError:  # the trial's status still shows whether it runs
             return TrialLease(trial, number, None, 0)
         if lease.worker is None:
             self._released[path] = lease

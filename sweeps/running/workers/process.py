@@ -1,7 +1,5 @@
 """The process that trains a worker's trials. If it crashes or runs out of memory, the worker still runs."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal
@@ -86,7 +84,7 @@ class TrialProcess:
             return None
         try:
             result: TrialProcessResult | str = pipe.recv()
-        except (EOFError, OSError):  # OSError if it died before it had read the job, or within its answer
+        except EOFError, OSError:  # OSError if it died before it had read the job, or within its answer
             result = TrialProcessResult(PROCESS_DIED_MESSAGE, again=True)
         if isinstance(result, str):
             self.has_stepped = True

@@ -3,8 +3,6 @@
 They have only the sweep's folder in common, on a shared disk or in object storage.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import socket

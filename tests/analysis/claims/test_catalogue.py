@@ -1,7 +1,5 @@
 """The claims file is understood whole or refused with one line."""
 
-from __future__ import annotations
-
 import copy
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """From estimates to verdicts: each statement on a test, and what a conjunction makes of them."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 import scipy.stats

@@ -1,7 +1,5 @@
 """All shipped claims files on one page, judged on the shipped runs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

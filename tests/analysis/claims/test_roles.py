@@ -1,7 +1,5 @@
 """Built-in claims find their variants by settings. The roles of a user's file stay labels."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 from pathlib import Path

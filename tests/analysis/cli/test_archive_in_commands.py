@@ -1,7 +1,5 @@
 """Every command either opens an archive, or explains that it cannot."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import json

@@ -1,7 +1,5 @@
 """`minrl compare` on tables of scores, and its requirements."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`minrl import` from the outside: what it shows and writes, and what the other commands make of it."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Commands on small inputs spend most of their time on imports, so they must not import what they do not use."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Variants are compared at their best values, with a test that allows for the choice."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Failed runs are named, and never help their variant."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

@@ -1,7 +1,5 @@
 """At a budget, no test rests on a value between distant evaluations."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

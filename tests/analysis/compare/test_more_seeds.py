@@ -1,7 +1,5 @@
 """Forecasts for new seeds, compared with simulated studies that scipy tests."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from scipy import stats

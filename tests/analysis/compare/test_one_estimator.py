@@ -1,7 +1,5 @@
 """Terminal, figures, dashboard and `Study` give the same numbers and name the same variants in included sweeps."""
 
-from __future__ import annotations
-
 import re
 import zipfile
 from pathlib import Path

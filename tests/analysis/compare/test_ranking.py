@@ -1,7 +1,5 @@
 """All variants beside one: only what is clear after Holm's correction is named."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pandas as pd

@@ -1,7 +1,5 @@
 """Comparisons mention it when variants made different numbers of updates."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The points that a figure must show for its table."""
 
-from __future__ import annotations
-
 import pandas as pd
 
 

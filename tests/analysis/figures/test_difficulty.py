@@ -1,7 +1,5 @@
 """The figure `draw_effect_by_difficulty`, against numbers worked by hand."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

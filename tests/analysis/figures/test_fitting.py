@@ -1,7 +1,5 @@
 """Figures for a paper: the user's labels, colours, order, smoothing and size, with all text readable."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A `SubplotGrid` has the same axes and properties as Plotly's own figure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import plotly.graph_objects as go

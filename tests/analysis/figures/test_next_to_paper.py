@@ -1,7 +1,5 @@
 """What lets figures stand next to the paper's: all curves, no crossing from noise, and one meaning for a colour."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

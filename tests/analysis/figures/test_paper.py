@@ -1,7 +1,5 @@
 """The paper's numbers: complete, in shares, and named as the presets are."""
 
-from __future__ import annotations
-
 import pytest
 
 from minrl.analysis.figures.paper import (

@@ -1,7 +1,5 @@
 """Figures for a paper: the width of a column or a page, readable type, and every curve of the screen's figure."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Which part of the values an axis shows, by hand."""
 
-from __future__ import annotations
-
 import pandas as pd
 import pytest
 

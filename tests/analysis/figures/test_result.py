@@ -1,7 +1,5 @@
 """The figure `draw_result_figure`: every run, the numbers of `minrl compare`, and its place as the first figure."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The data of the figure `result` agrees with `minrl compare`, and accounts for every run."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, replace
 

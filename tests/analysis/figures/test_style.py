@@ -1,7 +1,5 @@
 """Variants that are shown together differ for colour-blind readers, on light and dark pages."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Sequence

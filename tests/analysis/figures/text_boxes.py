@@ -1,7 +1,5 @@
 """Draws figures in the browser, and finds texts that overlap or are cut off."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import combinations

@@ -1,7 +1,5 @@
 """Pairs of runs at equal tokens, samples or time, against values worked by hand."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

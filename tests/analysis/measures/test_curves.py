@@ -1,7 +1,5 @@
 """Curves against numbers worked by hand."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pandas as pd

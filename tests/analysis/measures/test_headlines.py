@@ -1,7 +1,5 @@
 """The headline is chosen by meaning, and every other metric is shown or named."""
 
-from __future__ import annotations
-
 import random
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """One number a run: late means, last evaluations, and what the base could do."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Problems count as learned or forgotten only if sampling cannot explain their change."""
 
-from __future__ import annotations
-
 import numpy as np
 import pandas as pd
 import pytest

@@ -1,7 +1,5 @@
 """The result on each problem behind a logged metric, from files, stored studies and minrl's own runs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The fit finds the curve that was drawn, and says nothing where the curve does not."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

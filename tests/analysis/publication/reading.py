@@ -1,7 +1,5 @@
 """Reads what a publication has written as its readers do: with a Markdown parser, and with LaTeX."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from html.parser import HTMLParser

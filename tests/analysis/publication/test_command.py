@@ -1,7 +1,5 @@
 """`minrl compare` with `--table`, `--methods` and `--summary`."""
 
-from __future__ import annotations
-
 import json
 import re
 

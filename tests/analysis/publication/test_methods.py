@@ -1,7 +1,5 @@
 """The paragraph on the methods states what the runs record, and nothing else."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

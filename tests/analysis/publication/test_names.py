@@ -1,7 +1,5 @@
 """Names of variants and benchmarks stay text in LaTeX and in Markdown."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

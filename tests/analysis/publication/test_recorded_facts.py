@@ -1,7 +1,5 @@
 """Each statement of the methods is computed again from the trials' folders."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The table for a paper: its numbers are recalculated with scipy, and its caption explains what it has."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """An archive beyond a limit is rejected before its tables are loaded."""
 
-from __future__ import annotations
-
 import pyarrow.parquet as pq
 import pytest
 

@@ -1,7 +1,5 @@
 """Results that are computed once for a set of runs."""
 
-from __future__ import annotations
-
 import copy
 import gc
 import weakref

@@ -1,7 +1,5 @@
 """An archive may be anybody's: whatever stands in it is read as data or refused in one line, and leads nowhere else."""
 
-from __future__ import annotations
-
 import copy
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """Methods are found by the recorded settings of variants."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

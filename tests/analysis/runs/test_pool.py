@@ -1,7 +1,5 @@
 """Pooled sweeps: every trial once, bases as replicates, and a refusal where a mean would have no sense."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Runs have today's form, whichever release has stored them."""
 
-from __future__ import annotations
-
 import pandas as pd
 
 from minrl.analysis.runs.assembly import assemble_runs

@@ -1,7 +1,5 @@
 """Descriptions of curves and samples, and factorial contrasts, by hand."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import numpy as np

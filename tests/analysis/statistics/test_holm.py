@@ -1,7 +1,5 @@
 """Holm's correction by hand."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Intervals against values worked by hand and from the sources named."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

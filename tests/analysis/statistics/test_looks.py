@@ -1,7 +1,5 @@
 """Planned looks: against published constants, and at the ends."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 import scipy.stats

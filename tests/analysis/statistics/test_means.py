@@ -1,7 +1,5 @@
 """Mean differences against numbers worked by hand, against scipy, and at the edges where formulas end."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 import scipy.stats

@@ -1,7 +1,5 @@
 """Power against the noncentral t, simulation and textbook answers."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 import scipy.integrate

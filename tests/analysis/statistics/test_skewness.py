@@ -1,7 +1,5 @@
 """The test of skewness, compared with scipy's, and what skewed differences do to a t test."""
 
-from __future__ import annotations
-
 import numpy as np
 import scipy.stats
 

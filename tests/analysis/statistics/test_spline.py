@@ -1,7 +1,5 @@
 """The spline compared with SciPy's."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from scipy.interpolate import CubicSpline

@@ -1,7 +1,5 @@
 """The parts of an interval's variance, against values that simulated studies were made with."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """One table in the forms that people, editors, spreadsheets and packages save it: always the same rows."""
 
-from __future__ import annotations
-
 import io
 import json
 from collections.abc import Callable

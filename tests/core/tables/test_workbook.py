@@ -1,7 +1,5 @@
 """Excel's workbooks: which sheet, which rows, and what its cells become."""
 
-from __future__ import annotations
-
 import datetime
 import zipfile
 from pathlib import Path

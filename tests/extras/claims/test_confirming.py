@@ -1,7 +1,5 @@
 """A confirmation trains new seeds of only the needed variants, as a separate sweep that records its claims."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

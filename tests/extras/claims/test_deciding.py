@@ -1,7 +1,5 @@
 """Seeds are added at planned sizes until a claim is decided, and every later verdict knows of the looks."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """The dry run names the seeds that would decide the claims of a sweep, if similar runs show how much results vary."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

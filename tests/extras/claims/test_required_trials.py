@@ -1,7 +1,5 @@
 """A claims file checked against sweep files: nothing has run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Reads files that a test has written."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from minrl.analysis.runs.read_options import ReadOptions

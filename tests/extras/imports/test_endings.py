@@ -1,7 +1,5 @@
 """Imported runs that failed stay in the study, and close the gate."""
 
-from __future__ import annotations
-
 import json
 from math import nan
 from pathlib import Path

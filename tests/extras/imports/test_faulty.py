@@ -1,7 +1,5 @@
 """What cannot be imported is reported in one line that names it, with exit code 2, and leaves nothing behind."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The forms in which people and tools write tables, names of runs and settings."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -3,8 +3,6 @@
 The layouts follow public repositories.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Studies in which the name of a metric, or the form of a file, could mislead."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from contextlib import closing

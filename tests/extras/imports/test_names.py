@@ -1,7 +1,5 @@
 """Imported names that differ stay different, and stay text."""
 
-from __future__ import annotations
-
 import csv
 import json
 from pathlib import Path

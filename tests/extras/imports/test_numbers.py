@@ -1,7 +1,5 @@
 """A mean with its spread is a number in every kind of table."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pandas as pd

@@ -1,7 +1,5 @@
 """The commands of docs/reference/import.md work, in their order, in a folder with the files that the page names."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """What numbers in names and further columns mean, what is reported, and that every advice works."""
 
-from __future__ import annotations
-
 import gzip
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Repeated runs without seeds, and which seeds minrl has made up."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import numpy as np

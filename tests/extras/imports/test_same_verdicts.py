@@ -1,7 +1,5 @@
 """Runs of ours that were exported to a CSV file and imported have the same differences, to the last digit."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Scalars that are read many at a time are those that the messages hold one by one."""
 
-from __future__ import annotations
-
 import random
 import struct
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An experiment on a tracking server, by the answers that MLflow's server gives."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

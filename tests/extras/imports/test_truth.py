@@ -1,7 +1,5 @@
 """Files that the real libraries wrote import to the values that were logged."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pandas as pd

@@ -1,7 +1,5 @@
 """Which sources are projects on W&B's server. tests/upstream/test_wandb.py reads one with W&B's client."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """A wrong --metric is found before any trial is trained."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Two methods that are equal at their own best learning rates, and differ at a shared one. Nothing is trained."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """`minrl tune` as a user runs it: it is killed, resumes, and writes a sweep file that runs."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from pathlib import Path

@@ -4,8 +4,6 @@ A trial's accuracy follows from its seed, its learning rate and what its functio
 runs the wrong code gets other numbers. `between_steps` lets a test act as the user while the sweep runs.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -4,8 +4,6 @@ A score follows from the seed and from the values in `INPUTS`. Each trial notes 
 used.jsonl, which minrl knows nothing about. The project has minrl's trainer with cheap steps, or a custom trainer.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

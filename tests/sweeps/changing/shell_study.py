@@ -1,7 +1,5 @@
 """A study whose trainer is a shell script. Its trials run in the process of the tests, one after another."""
 
-from __future__ import annotations
-
 import subprocess
 
 import yaml

@@ -1,7 +1,5 @@
 """If seeds are added after a verdict, p counts the earlier looks. The difference and its interval do not change."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

@@ -1,7 +1,5 @@
 """The sweep's run in MLflow shows no result of an earlier submission."""
 
-from __future__ import annotations
-
 import math
 import os
 import shutil

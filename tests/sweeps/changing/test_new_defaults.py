@@ -1,7 +1,5 @@
 """A later release may change any default or preset. An existing sweep keeps its own, and a new one does not."""
 
-from __future__ import annotations
-
 import pytest
 from omegaconf import OmegaConf
 

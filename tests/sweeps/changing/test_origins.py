@@ -1,7 +1,5 @@
 """Each edit of a project that can cause a difference is named and prevents a verdict, and no other edit does."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import json

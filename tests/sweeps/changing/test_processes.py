@@ -1,7 +1,5 @@
 """Changes of running sweeps with real processes: Ray, workers, signals, and two mock GPUs."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """`minrl reevaluate` runs the code that the trials ran. Only the evaluation itself is replaced."""
 
-from __future__ import annotations
-
 import pytest
 
 from minrl.trainer.custom_code.loading import import_custom_object

@@ -1,7 +1,5 @@
 """Training trials again with --retrain, and the question before any other submission does so."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

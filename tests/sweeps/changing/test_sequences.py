@@ -3,8 +3,6 @@
 MINRL_TEST_SEQUENCES sets the number of sequences.
 """
 
-from __future__ import annotations
-
 import copy
 import os
 import random

@@ -1,7 +1,5 @@
 """What each kind of change does to a sweep, before and while it runs."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """A sweep file is refused in one line, with nothing written, exactly when it has a fault."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Values of a sweep file that YAML or Hydra could read as something else."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A trial that a command trains, in real processes."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Sweep files whose trials are a command."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Values of a sweep file on their way to a custom trainer, to the ids of trials, and to the analysis."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

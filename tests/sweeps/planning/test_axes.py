@@ -1,7 +1,5 @@
 """An axis applies only to the variants that use its setting, and a variant can have its own."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

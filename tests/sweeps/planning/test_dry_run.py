@@ -1,7 +1,5 @@
 """A dry run prints the plan, the time and all warnings. Its other estimates need --details."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """The ledger tells where each planned trial stands from the folders alone, and writes nothing."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

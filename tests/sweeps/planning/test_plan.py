@@ -1,7 +1,5 @@
 """What a plan says beside its trials: the sweep file, and what the trials are of."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

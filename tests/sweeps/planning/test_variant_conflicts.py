@@ -1,7 +1,5 @@
 """A trial has what its variant asks for, or the sweep is rejected."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What a finished sweep recommends."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """What was run in a folder, with what people wrote about it."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Variants x seeds on a terminal: it fits, no two names are alike, and what a colour says a character says, too."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from io import StringIO
 from itertools import product

@@ -1,7 +1,5 @@
 """Who is elsewhere is told, and what goes wrong with that is only a warning."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

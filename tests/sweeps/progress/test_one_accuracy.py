@@ -1,7 +1,5 @@
 """All views show the same held-out accuracy, although a run logs three."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 from io import StringIO

@@ -1,7 +1,5 @@
 """All views show a run's result with the same number, name and unit, and the summaries add its side columns."""
 
-from __future__ import annotations
-
 import json
 import re
 from io import StringIO

@@ -1,7 +1,5 @@
 """What a dry run says of the settings in which variants differ, what is said of trials in words, and a line a trial."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 from io import StringIO

@@ -1,7 +1,5 @@
 """The connection to Ray: what its workers find on Python's path."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Trials of two ranks under Ray Tune: they end; stopped or killed, they leave no process and nothing reserved."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time
@@ -100,7 +98,7 @@ def _followers(folder: Path) -> list[int]:
         try:
             if "_RankActor" in (entry / "cmdline").read_text() and _writes_below(entry, folder):
                 found.append(int(entry.name))
-        except (FileNotFoundError, ProcessLookupError, PermissionError, NotADirectoryError):
+        except FileNotFoundError, ProcessLookupError, PermissionError, NotADirectoryError:
             continue
     return found
 

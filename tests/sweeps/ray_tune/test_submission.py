@@ -1,7 +1,5 @@
 """What a submission runs, keeps, sets aside and takes over, by the trial folders that are there. Nothing is trained."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import replace

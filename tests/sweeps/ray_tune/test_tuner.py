@@ -1,7 +1,5 @@
 """Ray starts, and ends with everything that it has started, also where a container gives it little."""
 
-from __future__ import annotations
-
 import inspect
 import math
 import os

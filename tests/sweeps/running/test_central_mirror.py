@@ -1,7 +1,5 @@
 """Trials of other machines in a SQLite store that only the sweep's own process writes to."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Runs commands on the login node of a real Slurm, which `cluster.sh` starts in namespaces of its own."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A real Slurm for each test, and a sweep whose trainer starts at once."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 

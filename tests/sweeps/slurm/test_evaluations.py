@@ -1,7 +1,5 @@
 """A named evaluation on a real Slurm."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 

@@ -1,7 +1,5 @@
 """What a job does when it starts, with Slurm's variables and without its commands."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import time

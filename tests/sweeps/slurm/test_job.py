@@ -1,7 +1,5 @@
 """How a job speaks to Slurm, with commands that only record their calls."""
 
-from __future__ import annotations
-
 import signal
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The job script and the options of `minrl submit --slurm`, without a running Slurm."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`minrl submit --slurm` and users' own job scripts, on a real Slurm and with a custom trainer."""
 
-from __future__ import annotations
-
 import json
 import shutil
 

@@ -1,7 +1,5 @@
 """The built-in trainer on a real Slurm: disturbed jobs give the weights of an undisturbed run."""
 
-from __future__ import annotations
-
 import signal
 import sqlite3
 import subprocess

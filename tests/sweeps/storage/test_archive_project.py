@@ -1,7 +1,5 @@
 """`minrl init` turns an archive into a project that continues its study."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import zipfile

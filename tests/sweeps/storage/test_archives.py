@@ -1,7 +1,5 @@
 """A sweep takes finished trials from an archive. Exported again, they equal the trials that were trained."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Bases whose seed follows the trials': how many there are, who shares them, and that they are trained in turn."""
 
-from __future__ import annotations
-
 import multiprocessing
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A folder and its copy in storage: a folder of this machine's, and in the long layer a server that speaks S3."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

@@ -1,7 +1,5 @@
 """The file by which a sweep asks its trials to stop, on other hosts, too."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from minrl.sweeps.storage.stopping import STOP_FILE, StopRequest, is_sweep_stop_requested

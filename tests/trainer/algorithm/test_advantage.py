@@ -5,8 +5,6 @@ deviations add up to 3, 4, 3 for k = 1, 2, 3, so the unbiased standard deviation
 rewards 1 and 0 it is half of that. A standard deviation has 1e-6 added before it divides.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Callable

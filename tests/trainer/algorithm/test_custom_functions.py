@@ -1,7 +1,5 @@
 """Custom advantages and losses: what they are given, what they may return, and what is reported before a step."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path

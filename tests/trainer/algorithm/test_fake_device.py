@@ -1,7 +1,5 @@
 """No step mixes tensors of two devices. The second device is pretended, so these tests need no GPU."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from itertools import cycle

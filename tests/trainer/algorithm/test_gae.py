@@ -1,7 +1,5 @@
 """PPO's critic: advantages and losses against numbers worked by hand, and what an update with a critic may do."""
 
-from __future__ import annotations
-
 import io
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """KL in the reward, by hand, and by verl's formulas: rewards of tokens less beta (log pi_old - log ref)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Losses against numbers worked by hand, and against the formulas written out as loops over responses and tokens."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Callable, Sequence

@@ -5,8 +5,6 @@ and the gradients with respect to the log-probabilities that verl 0.9.1, TRL 1.1
 other_trainers.json names the settings.
 """
 
-from __future__ import annotations
-
 import json
 from functools import cache
 from pathlib import Path

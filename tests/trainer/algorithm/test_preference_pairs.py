@@ -1,7 +1,5 @@
 """Iterative DPO: which responses are compared, the loss against numbers worked by hand, and what an update may do."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable

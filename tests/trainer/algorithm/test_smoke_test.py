@@ -1,7 +1,5 @@
 """The check of a custom loss: possible inputs, padding, and tensors on the wrong device."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What groups of equal rewards are worth to RL-ZVP, token by token, by hand."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Which modules in the current folder may run without `--allow-code`: what ran here, or what the user agrees to."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`minrl evaluate` as a user meets it: what stands on a terminal of 80 columns, what lies in --out, how it ends."""
 
-from __future__ import annotations
-
 import io
 import json
 import signal

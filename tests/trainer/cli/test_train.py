@@ -1,7 +1,5 @@
 """`minrl train`, `base` and `evaluate` from end to end, with a model too small to learn."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import shutil

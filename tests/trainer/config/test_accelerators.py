@@ -1,7 +1,5 @@
 """Machines as users write them."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

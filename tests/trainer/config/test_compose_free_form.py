@@ -1,7 +1,5 @@
 """Dictionaries whose keys the schema does not fix: told whole or key by key, on presets and on a recorded trial."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

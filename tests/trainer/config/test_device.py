@@ -1,7 +1,5 @@
 """What PyTorch is asked to do on a GPU, on a machine that only seems to have one."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """Values in the command of a custom trainer, as real shells pass them."""
 
-from __future__ import annotations
-
 import random
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """What a message suggests for a name that minrl does not know."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What the Hugging Face Hub answers about a model, and what the user is told to do. A server of this machine's."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A model of the Hugging Face hub, by its name alone: downloaded, trained, written, and sampled from again."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

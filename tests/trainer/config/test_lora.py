@@ -1,7 +1,5 @@
 """LoRA's settings: the learning rate that comes with it, what has an effect, and ids that stay what they were."""
 
-from __future__ import annotations
-
 import pytest
 
 from minrl.core.errors import ConfigError, MissingError

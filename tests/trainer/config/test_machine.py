@@ -1,7 +1,5 @@
 """What a machine has: cores, by the time that control groups allow, and packages."""
 
-from __future__ import annotations
-
 import pytest
 
 from minrl.core.errors import MissingError

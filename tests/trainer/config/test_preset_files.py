@@ -1,7 +1,5 @@
 """What presets and overrides come to is what Hydra composes of them: to the last key, in its order."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from functools import cache

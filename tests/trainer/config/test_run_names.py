@@ -1,7 +1,5 @@
 """What a run is of, said from its settings as the trainer flattens them and as MLflow gives them back."""
 
-from __future__ import annotations
-
 import pytest
 
 from minrl.trainer.config.compose import compose, flatten_config

@@ -1,7 +1,5 @@
 """Settings that a command does not look at are reported, with what to write instead."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable
 from dataclasses import fields, is_dataclass

@@ -1,7 +1,5 @@
 """What no trial can mean is refused in one line that names the key; what it might mean is not."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

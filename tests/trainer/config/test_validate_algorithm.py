@@ -1,7 +1,5 @@
 """Points of the space of algorithms that mean nothing are refused in one line that says what to write instead."""
 
-from __future__ import annotations
-
 import pytest
 
 from minrl.core.errors import ConfigError

@@ -1,7 +1,5 @@
 """What a configuration may ask of vLLM, and what a user is told where it is not installed. Needs no vLLM."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

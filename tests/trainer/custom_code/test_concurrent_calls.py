@@ -1,7 +1,5 @@
 """Verifiers that wait: many calls at a time, repeated after errors of the network alone."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """The example of docs/reference/custom_algorithms.md runs as it stands there."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A hash of a file is kept only where nothing can have changed it since, and believed only then."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import logging

@@ -1,7 +1,5 @@
 """What a file names is not run for that alone: which modules may be, from where, and what is only looked up."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 from collections.abc import Callable

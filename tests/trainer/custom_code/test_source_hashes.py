@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-import gc
 import shutil
-import sys
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
-from minrl.core.package import OWN
-from minrl.trainer.custom_code.source_hashes import hash_module_asts, parse_python_file
+from minrl.trainer.custom_code.source_hashes import hash_module_asts
 
 FIRST = {
     "pack/words.py": "LIMIT = 3\n\ndef half(x: int) -> float:\n    return x / 2\n",
@@ -90,33 +86,3 @@ def test_moving_code_or_editing_comments_keeps_the_hash(name: str, tmp_path: Pat
 @pytest.mark.parametrize("name", OTHER)
 def test_changed_behaviour_changes_the_hash(name: str, tmp_path: Path) -> None:
     assert _hash(tmp_path, OTHER[name]) != _hash(tmp_path, FIRST)
-
-
-class Cycle:
-    """What Python's collector finds now and then, and runs code for: another thread has its turn in the middle."""
-
-    def __init__(self) -> None:
-        self.itself = self
-
-    def __del__(self) -> None:
-        sum(range(50))
-
-
-@pytest.mark.long
-def test_sources_are_read_by_several_threads_at_once() -> None:
-    """Some of the files fail with a `SystemError` where CPython 3.11 parses two at the same time."""
-    threshold, interval = gc.get_threshold(), sys.getswitchinterval()
-    gc.set_threshold(50, 2, 2)
-    sys.setswitchinterval(1e-6)
-
-    def read(file: Path) -> bool:
-        for _ in range(20):
-            Cycle()
-        return bool(parse_python_file(file).body)
-
-    try:
-        with ThreadPoolExecutor(4) as pool:
-            assert len(list(pool.map(read, (OWN / "trainer").rglob("*.py")))) > 100
-    finally:
-        gc.set_threshold(*threshold)
-        sys.setswitchinterval(interval)

@@ -1,7 +1,5 @@
 """A task of one's own counts by what its sources say, and those beside it; see `test_sources` for what that means."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

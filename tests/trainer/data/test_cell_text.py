@@ -1,7 +1,5 @@
 """Numbers, lists and marked-up answers, as JSON and Parquet hold them."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 
 import pytest

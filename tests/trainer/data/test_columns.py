@@ -1,7 +1,5 @@
 """Questions that are built from several columns, in the layouts of public datasets."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Callable

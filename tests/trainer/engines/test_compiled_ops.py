@@ -1,11 +1,10 @@
 """DeepSpeed's operators: a build that was killed does not hold up those that come after it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess
 import sys
+import sysconfig
 import time
 from pathlib import Path
 
@@ -68,14 +67,28 @@ def test_a_build_that_was_killed_is_made_again_by_the_next_process(tmp_path: Pat
 
 
 @pytest.mark.long
+@pytest.mark.both_transformers  # and so with both versions of torch
 @pytest.mark.skipif(shutil.which("g++") is None, reason="there is no compiler")
 def test_an_operator_builds_if_the_path_of_torch_has_spaces_and_brackets(tmp_path, monkeypatch):
     libraries, source = tmp_path / "My Projects (1) größe", tmp_path / "small.cpp"
     libraries.symlink_to(cpp_extension.TORCH_LIB_PATH)
     source.write_text(SMALL)
     monkeypatch.setattr(cpp_extension, "TORCH_LIB_PATH", str(libraries))
+    monkeypatch.setenv("LIBRARY_PATH", "")
     monkeypatch.setenv("TORCH_EXTENSIONS_DIR", str(tmp_path))
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)  # for ninja
     build_extension_under_lock("earlier", lambda: None)  # the path must not be quoted twice
     build_extension_under_lock("small", lambda: cpp_extension.load("small", [str(source)]))
     assert (tmp_path / "small/small.so").is_file()
+
+    from torch._inductor.cpp_builder import BuildOptionsBase, CppBuilder  # what torch.compile links with
+
+    options = BuildOptionsBase(
+        compiler="g++",
+        include_dirs=[sysconfig.get_path("include")],
+        cflags=["shared", "fPIC"],
+        libraries_dirs=cpp_extension.library_paths(),
+        libraries=["c10"],
+    )
+    CppBuilder("compiled", str(source), options, str(tmp_path)).build()
+    assert (tmp_path / "compiled.so").is_file()

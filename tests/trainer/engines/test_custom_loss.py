@@ -1,7 +1,5 @@
 """A custom loss in an update: the built-in one written again gives the same bits, and no split changes a gradient."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """DeepSpeed against the torch engine: ZeRO 0 to 3 on one and two ranks, resumed with others, diverging, closed."""
 
-from __future__ import annotations
-
 import math
 import os
 import random

@@ -1,7 +1,5 @@
 """How the engine's work is spread, before DeepSpeed is imported: what is refused, and what DeepSpeed is told."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """What a rank does of a mini-batch: the shares of several add up to the whole, and the metrics made of their sums."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Engines that train adapters: the torch engine here, and DeepSpeed as it does the same."""
 
-from __future__ import annotations
-
 import copy
 from contextlib import closing
 from functools import cache
@@ -64,10 +62,10 @@ def test_the_reference_is_the_base_and_needs_no_second_model(base: Path) -> None
     engine = adapted(base)
     assert engine.reference is None
     before = engine.score(ROLLOUTS)
-    assert all(map(torch.equal, before.logprobs, before.ref_logprobs)), "untrained, both are the base"
+    assert all(map(torch.equal, before.logprobs, before.ref_logprobs, strict=True)), "untrained, both are the base"
     train(engine, UPDATES)
     after = engine.score(ROLLOUTS)
-    assert all(map(torch.equal, after.ref_logprobs, before.ref_logprobs)), "to the same bits"
+    assert all(map(torch.equal, after.ref_logprobs, before.ref_logprobs, strict=True)), "to the same bits"
     assert (torch.cat(list(after.logprobs)) - torch.cat(list(before.logprobs))).abs().mean() > 0.01
 
 

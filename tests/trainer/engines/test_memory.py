@@ -1,7 +1,5 @@
 """What one update holds in memory at once, and bfloat16 on a CPU: through the engine itself."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping, Sequence
 from functools import cache

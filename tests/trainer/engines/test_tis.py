@@ -1,7 +1,5 @@
 """Truncated importance sampling by hand: the weights, and what they make of an update."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import replace

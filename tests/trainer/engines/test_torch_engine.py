@@ -1,7 +1,5 @@
 """The torch engine on a tiny random model: what an update may depend on, and what it must leave alone."""
 
-from __future__ import annotations
-
 import gc
 import io
 import math

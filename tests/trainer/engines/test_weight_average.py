@@ -1,7 +1,5 @@
 """On a GPU, a thread averages the weights. It must see them as they were when it was asked."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Random policies of a few thousand weights whose tokenizer has a chat template, and prepared sets to ask them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Each measure worked out by hand, or by another implementation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 

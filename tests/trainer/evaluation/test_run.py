@@ -1,7 +1,5 @@
 """From what a user asks to groups and numbers, on real tiny models and real prepared sets."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """`model.chat_template` replaces the model's template in prompts, ids and saved models."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What is read of a model's files without transformers is what transformers reads of them."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Log-probabilities, entropies and their gradients in the memory of the logits, against autograd's own and by hand."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

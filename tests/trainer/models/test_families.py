@@ -1,7 +1,5 @@
 """Other families than Llama and Qwen2: their logits, and what is saved of them. The models are tiny and random."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Gradient checkpointing changes no number, keeps far less for the backward pass, and leaves the mode alone."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 
@@ -75,7 +73,7 @@ def test_the_last_layers_are_stored_and_run_once(model: PreTrainedModel, batch: 
         layer.mlp.register_forward_pre_hook(lambda *_, index=index: calls.append(index))
     _, found = run(model, batch)
     assert calls == [*range(LAYERS), *reversed(range(LAYERS - stored))]
-    assert all(map(torch.equal, found, expected))
+    assert all(map(torch.equal, found, expected, strict=True))
 
 
 def test_only_the_layers_are_in_training_mode_and_only_during_a_pass_with_gradients(model: PreTrainedModel) -> None:

@@ -1,7 +1,5 @@
 """Log-probabilities and entropies in chunks, against a plain softmax over all logits of one response at a time."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Sequence

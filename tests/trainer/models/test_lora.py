@@ -1,7 +1,5 @@
 """LoRA on a tiny random model: the reference without a copy, merged weights, and what is saved of both."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Packed sequences give the numbers of padded ones, whoever keeps them apart: a mask of blocks, or their boundaries."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

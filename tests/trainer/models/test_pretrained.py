@@ -1,7 +1,5 @@
 """Models with a short name come from the Hugging Face Hub."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

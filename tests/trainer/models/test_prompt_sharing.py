@@ -1,7 +1,5 @@
 """Responses as a prefix tree give the same numbers as padded rows."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

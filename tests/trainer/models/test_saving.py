@@ -1,7 +1,5 @@
 """A policy is saved with what its base says of itself, file by file."""
 
-from __future__ import annotations
-
 import json
 import os
 import resource

@@ -1,7 +1,5 @@
 """Only what follows a closed thinking part is an answer."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

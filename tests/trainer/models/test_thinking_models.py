@@ -1,7 +1,5 @@
 """Models that think: arguments of their templates, their tags, and the version of their results."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

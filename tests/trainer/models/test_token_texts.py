@@ -1,7 +1,5 @@
 """The text of a response, token by token, with tokenizers that write characters, bytes, and blanks of their own."""
 
-from __future__ import annotations
-
 import pytest
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from transformers import PreTrainedTokenizerFast

@@ -1,7 +1,5 @@
 """Reads a file of samples back into the rows that were written."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from minrl.core import keys

@@ -1,7 +1,5 @@
 """The base model of an adapter is found after a move, and no other model is taken for it."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A trial that takes more steps keeps its earlier end."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """What a task declares to be a path counts by what lies there; every other parameter is the value that it is."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

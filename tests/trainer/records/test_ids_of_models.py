@@ -1,7 +1,5 @@
 """Whatever a model's folder holds counts, but for what nobody reads; nothing else about the folder does."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

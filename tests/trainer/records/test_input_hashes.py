@@ -1,7 +1,5 @@
 """Data and code that change between a sweep's start and its trials."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The owner of a trial. On another host, it counts as gone after minutes of silence."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import time

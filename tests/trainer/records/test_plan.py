@@ -1,7 +1,5 @@
 """The plan of the newest submission survives the loss of any one file."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

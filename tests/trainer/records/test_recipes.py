@@ -1,7 +1,5 @@
 """Two trials are the same if their effective settings and their inputs are."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Every file of a trial, emptied, cut or with one bit changed: named, never used, and restored if it can be."""
 
-from __future__ import annotations
-
 import errno
 import shutil
 from collections.abc import Callable, Iterator

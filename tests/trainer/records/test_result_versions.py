@@ -2,8 +2,6 @@
 version.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable

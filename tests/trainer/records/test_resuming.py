@@ -1,7 +1,5 @@
 """A trial continues with other settings of how it runs, with more steps, and under a later release."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

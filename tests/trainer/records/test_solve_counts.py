@@ -1,7 +1,5 @@
 """How often each problem was solved."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pyarrow.parquet as pq

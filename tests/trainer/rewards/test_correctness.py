@@ -1,7 +1,5 @@
 """What decides which responses are correct, and what happens if it abstains."""
 
-from __future__ import annotations
-
 import pytest
 
 from minrl.core import notes

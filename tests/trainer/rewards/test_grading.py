@@ -1,7 +1,5 @@
 """What becomes of a verifier's answers: groups, or one line that says what is wrong with the verifier."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """The examples of docs/reference/rewards.md, with a judge on loopback that fails now and then."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

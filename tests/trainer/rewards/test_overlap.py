@@ -1,7 +1,5 @@
 """On a GPU, the answer checker works during sampling and scoring. That changes no result."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from dataclasses import replace

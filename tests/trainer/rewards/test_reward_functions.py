@@ -1,7 +1,5 @@
 """Reward functions in the forms of TRL and verl: their arguments, results, errors, files and ids."""
 
-from __future__ import annotations
-
 import json
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Which generator a configuration gets."""
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 

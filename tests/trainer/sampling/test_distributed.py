@@ -1,7 +1,5 @@
 """vLLM on two ranks: what is drawn is what one rank draws, from weights that each rank has taken over itself."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from importlib.util import find_spec

@@ -1,7 +1,5 @@
 """The decode loop of our own: its law, its ends, what it says of its tokens, and that batches make no difference."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The embedded generator on a model with two ends of sequence: it stops where the model's own `generate` stops."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

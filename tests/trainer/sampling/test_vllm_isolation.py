@@ -1,7 +1,5 @@
 """vLLM and the process that it lives in: starts and ends, other users of torch.distributed, models that it refuses."""
 
-from __future__ import annotations
-
 import gc
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """What vLLM needs, without vLLM."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

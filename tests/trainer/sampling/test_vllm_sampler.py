@@ -1,7 +1,5 @@
 """vLLM itself, on the CPU: it must say of its samples what the engine says, after every hand-over of the weights."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections import Counter

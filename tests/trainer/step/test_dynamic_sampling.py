@@ -4,8 +4,6 @@ Two responses to each of twelve problems: those to a problem below 4 are of both
 to problem p has p + 1 tokens.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

@@ -222,7 +222,7 @@ def test_a_method_that_only_logs_trains_like_the_default(opened, base):
     plain.update(plain.assign(plain.sample()))
     right = [each for each in flat(done.sampled[0]) if each.correct]
     now = plain.logprobs(right)
-    assert all(map(torch.equal, step.logprobs(right), now))
+    assert all(map(torch.equal, step.logprobs(right), now, strict=True))
     before = [plain_logprobs(plain_model(base), step.tokenizer, each).sum().item() for each in right]
     assert done.metrics["method/displaced"] == fmean(
         new.sum().item() < old for new, old in zip(now, before, strict=True)

@@ -113,7 +113,7 @@ def test_settings_of_a_call_act_like_those_of_the_trial(opened):
     groups = own.assign(own.sample())
     own.update(groups, lr_scale=2, entropy_coeff=0.5)
     configured.update(configured.assign(configured.sample()))
-    assert all(map(torch.equal, own.logprobs(flat(groups)), configured.logprobs(flat(groups))))
+    assert all(map(torch.equal, own.logprobs(flat(groups)), configured.logprobs(flat(groups)), strict=True))
 
 
 @pytest.mark.parametrize("settings", [(), ("model.lora_rank=4",)], ids=["full", "lora"])

@@ -1,7 +1,5 @@
 """The metrics of a step's samples, and the rows that record them, from numbers worked by hand."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import replace

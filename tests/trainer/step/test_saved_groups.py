@@ -1,7 +1,5 @@
 """The training responses that a trial saves."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The canary by numbers worked by hand; with a real generator it is tested in test_vllm_sampler.py."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import asdict, replace
 from pathlib import Path

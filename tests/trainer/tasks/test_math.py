@@ -1,7 +1,5 @@
 """The task `math` on prepared sets of a few problems, up to a run that trains on them."""
 
-from __future__ import annotations
-
 import itertools
 import subprocess
 from collections.abc import Callable, Iterator

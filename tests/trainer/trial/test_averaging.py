@@ -1,7 +1,5 @@
 """The average of the weights: its value, that training does not notice it, and that it survives every kind of end."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """Checkpoints are written while training continues, and policies are kept on request."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil
@@ -27,7 +25,7 @@ Compose = Callable[..., TrialConfig]
 EVERY_STEP = ("algorithm=grpo", "trainer.steps=4", "trainer.checkpoint_every=1", "evaluation.every=4")
 
 
-def start(config: TrialConfig, path: Path, bases_dir: Path) -> Generator[TrialStatus, None, None]:
+def start(config: TrialConfig, path: Path, bases_dir: Path) -> Generator[TrialStatus]:
     identity = TrialIdentity("sweep", "variant", config.seed, compute_trial_id(config))
     return run_trial(config, identity, path, bases_dir, tracking=None)
 

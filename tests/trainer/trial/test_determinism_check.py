@@ -1,7 +1,5 @@
 """A step taken twice: what is the same, what is not, and that nothing of it stays."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Why a trial ends early, and which rules are rejected because they hold for the base model."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The final evaluation: more responses at the end of a trial, the same that a named evaluation samples later."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

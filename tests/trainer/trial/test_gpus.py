@@ -1,7 +1,5 @@
 """Two runners of one machine share a GPU only if both trials have room there."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

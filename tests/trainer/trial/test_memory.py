@@ -1,7 +1,5 @@
 """The memory that a trial on a GPU reports, on a machine that only seems to have one."""
 
-from __future__ import annotations
-
 import platform
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What is told of a model before anything runs: in one line, by `minrl sweep FILE --dry-run` and `minrl train`."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A trial with ZeRO-3 runs out of memory on each rank in each phase. It ends at once, with the same advice."""
 
-from __future__ import annotations
-
 import threading
 import time
 import traceback
@@ -80,9 +78,7 @@ def run_other_rank(folder: Path, phase: str | None, seat: RankConfig) -> None:
     rank_worker.run_worker_rank(seat)
 
 
-def start_trial(
-    config: TrialConfig, folder: Path, bases_dir: Path, launcher: ForkedLauncher
-) -> Generator[TrialStatus, None, None]:
+def start_trial(config: TrialConfig, folder: Path, bases_dir: Path, launcher: ForkedLauncher) -> Generator[TrialStatus]:
     def write_phase(step: int, phase: str) -> None:
         (folder / "phase").write_text(phase)
 

@@ -1,7 +1,5 @@
 """Whole trials on a tiny task: what variants share, what a seed fixes, and what an interruption must not change."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform
@@ -37,7 +35,7 @@ SCORED_METRICS = ("rollout/entropy", "rollout/kl_k1", "rollout/kl_k3")
 LONGER = ("trainer.steps=5", "algorithm=grpo", "evaluation.every=3")  # a checkpoint after steps 2 and 4
 
 
-def start(config: TrialConfig, path: Path, bases_dir: Path) -> Generator[TrialStatus, None, None]:
+def start(config: TrialConfig, path: Path, bases_dir: Path) -> Generator[TrialStatus]:
     identity = TrialIdentity("sweep", "variant", config.seed, compute_trial_id(config))
     return run_trial(config, identity, path, bases_dir, tracking=None)
 
@@ -48,7 +46,7 @@ def run(config: TrialConfig, path: Path, bases_dir: Path) -> TrialRecord:
     return TrialRecord(path)
 
 
-def steps_taken(run: Generator[TrialStatus, None, None], count: int) -> list[TrialStatus]:
+def steps_taken(run: Generator[TrialStatus], count: int) -> list[TrialStatus]:
     """The first `count` statuses: of step 0, 1, ..."""
     return [next(run) for _ in range(count)]
 

@@ -3,8 +3,6 @@
 The custom code sends real signals to its own child and to this process, in one chosen call.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -4,8 +4,6 @@ Unlike PPO's clip, this keeps a gradient for every token. The paper clips only f
 does not give the bound. The preset uses a ratio of 5, as ScaleRL does (arXiv 2510.13786).
 """
 
-from __future__ import annotations
-
 from torch import Tensor
 
 from minrl.trainer.algorithm import LossInputs

@@ -3,8 +3,6 @@
 They are drawn at random from the tokens whose covariance of log-probability and advantage lies between two bounds.
 """
 
-from __future__ import annotations
-
 import torch
 from torch import Tensor
 

@@ -5,8 +5,6 @@ policies is estimated from the sampled token alone ("binary"), as total variatio
 clip_ratio_low and clip_ratio_high bound this divergence, and clip_ratio_c bounds the ratio.
 """
 
-from __future__ import annotations
-
 import torch
 from torch import Tensor
 

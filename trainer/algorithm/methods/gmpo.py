@@ -3,8 +3,6 @@
 clip_ratio_low and clip_ratio_high bound the logarithm of a token's ratio.
 """
 
-from __future__ import annotations
-
 import torch
 from torch import Tensor
 

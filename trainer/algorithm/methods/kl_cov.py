@@ -3,8 +3,6 @@
 These have the largest covariance of log-probability and advantage over the mini-batch. The ratio is not clipped.
 """
 
-from __future__ import annotations
-
 import torch
 from torch import Tensor
 

@@ -1,7 +1,5 @@
 """OPO (arXiv 2505.23585): the baseline that minimises the variance of the gradient, a mean weighted by length."""
 
-from __future__ import annotations
-
 from minrl.trainer.algorithm import AdvantageInputs
 
 

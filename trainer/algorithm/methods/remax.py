@@ -1,7 +1,5 @@
 """ReMax (arXiv 2310.10505, equation 4): the baseline is the reward of the greedy response to the same problem."""
 
-from __future__ import annotations
-
 from minrl.trainer.algorithm import AdvantageInputs, needs_greedy
 
 

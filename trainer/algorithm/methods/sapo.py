@@ -4,8 +4,6 @@ A higher temperature makes the sigmoid steeper. Tokens with a negative advantage
 their probability raises that of many other tokens.
 """
 
-from __future__ import annotations
-
 import torch
 from torch import Tensor
 

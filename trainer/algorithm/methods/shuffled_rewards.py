@@ -1,7 +1,5 @@
 """A control that has GRPO's advantages, but gives them to random responses of the group."""
 
-from __future__ import annotations
-
 import random
 from statistics import fmean, stdev
 

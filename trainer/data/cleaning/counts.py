@@ -1,7 +1,5 @@
 """Counts what happened to the rows of a source. Each row counts once, under the first reason that applies."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """Filters problems: removes held-out questions, long ones, answers that cannot be checked, and duplicates."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

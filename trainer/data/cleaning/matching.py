@@ -5,8 +5,6 @@ model gets exactly the same text. A lookalike of a held-out problem is not train
 costs more than a lost row.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property, lru_cache

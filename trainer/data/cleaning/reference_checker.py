@@ -1,12 +1,9 @@
 """Asks the answer checker whether a reference can be used, and whether two references mean the same."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from importlib.metadata import PackageNotFoundError, version
-from typing import TypeVar
 
 from minrl.trainer.data.prepared import PreparedProblem
 from minrl.trainer.rewards.answers import Expects, Reference
@@ -22,7 +19,6 @@ QUICK_BATCH, SLOW_BATCH = 1024, 256  # references between two reports of progres
 OnProgress = Callable[[str], None]
 ReferenceShape = tuple[str, str]  # a reference's text without its numbers, and its tolerance
 ReferenceTest = Callable[[Sequence[Reference]], dict[Reference, bool]]  # leaves out references that it cannot decide
-Item = TypeVar("Item")
 
 _NUMBER = re.compile(r"(?<!\d)[1-9]\d{0,4}(?!\d)")
 _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,14}")
@@ -132,7 +128,9 @@ class ReferenceChecker:
             results |= dict.fromkeys(passing, True)
         return results
 
-    def _batches_with_progress(self, items: Sequence[Item], size: int, description: str) -> Iterator[Sequence[Item]]:
+    def _batches_with_progress[Item](
+        self, items: Sequence[Item], size: int, description: str
+    ) -> Iterator[Sequence[Item]]:
         for start in range(0, len(items), size):
             self._on_progress(f"{start:,} of {len(items):,} {description}")
             yield items[start : start + size]

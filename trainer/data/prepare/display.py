@@ -1,7 +1,5 @@
 """Prepares a set, and shows its progress and its result."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

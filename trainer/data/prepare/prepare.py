@@ -1,7 +1,5 @@
 """Prepares a published dataset: reads, filters and writes it. Nothing is written before everything has been read."""
 
-from __future__ import annotations
-
 import hashlib
 import logging
 from collections import Counter

@@ -3,8 +3,6 @@ r"""Descriptions of published datasets: which columns hold the question, the ref
 Column names are tried in order, because copies of a set use different ones. To add a dataset, add an entry.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

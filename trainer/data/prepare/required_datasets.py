@@ -3,8 +3,6 @@
 `task.data` has an entry for each folder name. A folder that is named like a published dataset needs no entry.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Turns rows of a published dataset into problems. The columns are chosen once per source. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

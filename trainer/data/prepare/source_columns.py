@@ -1,7 +1,5 @@
 """Applies the settings for columns to a source, and reports which of its columns are used."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice

@@ -3,8 +3,6 @@
 The hub's packages are imported only for a dataset of the hub.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -140,7 +138,7 @@ def _is_dataset_file(file: Path) -> bool:
         return True
     try:
         return file.name in {entry["filename"] for entry in read_json(state)["_data_files"]}
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return True
 
 

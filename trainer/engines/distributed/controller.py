@@ -9,8 +9,6 @@ kills the other ranks, and raises the error as its own (`trainer.engines.distrib
 Commands carry no weights. `TrialProcessGroup.scatter` sends each rank its part.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 import time
@@ -20,7 +18,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from minrl.core.errors import ConfigError, DivergedError, RankDiedError
 from minrl.trainer.engines.distributed.forced_exit import force_exit
@@ -34,7 +32,6 @@ SHUTDOWN_TIMEOUT_S = 10.0
 KILL_TIMEOUT_S = 20.0  # a rank that has reported an error waits so long for rank 0 to kill it
 RECOVERABLE_ERRORS = (DivergedError, ConfigError)  # the ranks stay usable if all of them finish the command
 
-T = TypeVar("T")
 _END = object()
 
 
@@ -103,7 +100,7 @@ class RankController:
         self._watcher.run(partial(self.world.collect, None))
         self._are_ranks_in_sync = True
 
-    def run_in_background(self, action: Callable[[], T]) -> T:
+    def run_in_background[T](self, action: Callable[[], T]) -> T:
         """Calls `action`, which waits for threads of the other ranks. If a rank fails, raises that rank's error."""
         return self._watcher.run_in_background(action)
 
@@ -150,7 +147,7 @@ class RankController:
             time.sleep(0.01)
         return True
 
-    def _run_in_step(self, action: Callable[[], T]) -> T:
+    def _run_in_step[T](self, action: Callable[[], T]) -> T:
         """Calls `action`. After an error in it, the ranks are at different points and can only be closed."""
         self._watcher.raise_failure()
         if not self._are_ranks_in_sync:

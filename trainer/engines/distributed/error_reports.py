@@ -4,8 +4,6 @@ So advice, exit codes and retries do not depend on the rank. A report is plain d
 because some errors cannot be pickled.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import sys

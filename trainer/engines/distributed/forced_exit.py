@@ -1,7 +1,5 @@
 """Ends a process at once. Python's normal exit would run NCCL's cleanup, which waits for all ranks."""
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

@@ -3,8 +3,6 @@
 A scheduler that gives a trial several machines passes its own `RankLauncher`.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import signal

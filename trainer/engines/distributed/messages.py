@@ -4,13 +4,11 @@ torch pickles each tensor as an archive of its own. With three tensors for each 
 each step, while the GPUs wait. So a list of flat tensors travels as one array with their lengths.
 """
 
-from __future__ import annotations
-
 import io
 import pickle
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, TypeGuard, TypeVar
+from typing import Any, TypeGuard
 
 import numpy as np
 import torch
@@ -18,11 +16,9 @@ from torch import Tensor
 
 from minrl.trainer.rollout import Episode, EpisodeHistory, Scores
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True)
-class OnlyOnRank0(Generic[T]):
+class OnlyOnRank0[T]:
     """An argument of a command that is not sent, such as weights. On the other ranks, `value` is None."""
 
     value: T | None = None

@@ -1,7 +1,5 @@
 """The process group of a trial's ranks, separate from any other group of the process."""
 
-from __future__ import annotations
-
 import logging
 import os
 import pickle
@@ -12,7 +10,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from datetime import timedelta
 from types import TracebackType
-from typing import Any, Self
+from typing import Any, Self, cast
 
 import torch
 import torch.distributed as dist
@@ -108,8 +106,8 @@ class TrialProcessGroup:
         )
         # Commands have their own group, so that other ranks can wait for a long time, and results never mix with
         # tensors.
-        self._command_group = dist.new_group(backend="gloo", timeout=COMMAND_TIMEOUT)
-        self._background_group = dist.new_group(backend="gloo", timeout=COMMAND_TIMEOUT)
+        self._command_group = cast(dist.ProcessGroup, dist.new_group(backend="gloo", timeout=COMMAND_TIMEOUT))
+        self._background_group = cast(dist.ProcessGroup, dist.new_group(backend="gloo", timeout=COMMAND_TIMEOUT))
         if self.ranks > 1:
             dist.all_reduce(one)
             if one.item() != self.ranks:

@@ -7,15 +7,12 @@ NCCL does not wake a rank whose peer is gone, and rank 0 may sample for minutes.
 3. ends the process if the command still runs after `FORCED_EXIT_S`. This frees the GPU of a stuck native call.
 """
 
-from __future__ import annotations
-
 import ctypes
 import logging
 import sys
 import threading
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from minrl.core.errors import MachineError, RankDiedError
 from minrl.trainer.engines.distributed.error_reports import ErrorReport, is_connection_error
@@ -30,8 +27,6 @@ DEATH_NOTICE_S = 2.0  # a connection closes a moment before its process is seen 
 RECOVERY_TIMEOUT_S = 20.0  # after a recoverable error, for the other ranks to finish the command
 INTERRUPT_INTERVAL_S = 3.0
 FORCED_EXIT_S = 20.0
-
-T = TypeVar("T")
 
 
 class _CommandInterrupted(BaseException):
@@ -62,7 +57,7 @@ class RankWatcher:
         if self._thread.is_alive():
             self._thread.join()
 
-    def run(self, action: Callable[[], T]) -> T:
+    def run[T](self, action: Callable[[], T]) -> T:
         """Calls `action`, which waits for other ranks. If one of them fails, raises that rank's error."""
         try:
             try:
@@ -76,7 +71,7 @@ class RankWatcher:
         assert self.failure is not None
         raise self.failure
 
-    def run_in_background(self, action: Callable[[], T]) -> T:
+    def run_in_background[T](self, action: Callable[[], T]) -> T:
         """Like `run`, for a second thread. It is not interrupted, so it may wait only for gloo."""
         self.raise_failure()
         try:

@@ -4,8 +4,6 @@ Each tracker reads the folder in its own thread, so that a slow or distant one d
 Their packages are imported after the first step, because each import blocks the interpreter for two seconds.
 """
 
-from __future__ import annotations
-
 import logging
 import shutil
 import sys

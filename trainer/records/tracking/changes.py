@@ -1,7 +1,5 @@
 """Finds what is new in a trial's folder, for the trackers that follow it."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterable
 from pathlib import Path

@@ -3,8 +3,6 @@
 Used to send it, to find what is missing, and to read results without MLflow.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterable, Iterator, Mapping
@@ -282,5 +280,5 @@ def read_mirror_file(path: Path) -> dict[str, object]:
     """
     try:
         return read_checksummed_json(path / MIRROR_FILE)
-    except (FileNotFoundError, DamagedError):
+    except FileNotFoundError, DamagedError:
         return {}

@@ -6,8 +6,6 @@ again. So the tables are created or updated in a temporary file, which replaces 
 MLflow and SQLAlchemy are imported in functions, because they take seconds.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

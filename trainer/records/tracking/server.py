@@ -1,7 +1,5 @@
 """Checks an MLflow server, and tells apart: no answer, a login that is needed, and a server that is not MLflow."""
 
-from __future__ import annotations
-
 import re
 from http import HTTPStatus
 from typing import Any

@@ -1,7 +1,5 @@
 """Decides which sweep a name means, in a store that has several sweeps of this name."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime

@@ -131,7 +131,7 @@ class WandbRun:
         file = self._record.path / RUN_ID_FILE
         try:
             return str(read_checksummed_json(file)["run"])
-        except (FileNotFoundError, DamagedError):
+        except FileNotFoundError, DamagedError:
             run_id = uuid.uuid4().hex[:16]
             write_checksummed_json(file, {"run": run_id})
             return run_id

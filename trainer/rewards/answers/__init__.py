@@ -1,7 +1,5 @@
 """Checks whether an answer is correct."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 r"""Finds the final answer of a solution in its last ``\boxed{}``. Pure; linear in the text's length."""
 
-from __future__ import annotations
-
 import re
 
 from minrl.trainer.rewards.answers.notation import find_brace_group_end

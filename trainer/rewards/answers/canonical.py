@@ -1,7 +1,5 @@
 """Gives equal answers one canonical form, to count votes. Pure. It is fast, but uses no algebra."""
 
-from __future__ import annotations
-
 from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS
 from minrl.trainer.rewards.answers.notation import normalize_latex
 from minrl.trainer.rewards.answers.parsed_answers import (

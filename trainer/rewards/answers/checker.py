@@ -4,8 +4,6 @@
 time.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 
@@ -168,7 +166,7 @@ def _grade_parsed_answer(
         if isinstance(candidate_value, FormulaAnswer) and _is_left_unevaluated(expected, candidate_value):
             return Verdict.wrong
         return Verdict.correct if is_same_answer(expected, candidate, tolerance) else Verdict.wrong
-    except (UnreadableError, TypeError, ShapeError):  # SymPy raises the others for a matrix minus a number, for example
+    except UnreadableError, TypeError, ShapeError:  # SymPy raises the others for a matrix minus a number, for example
         return Verdict.unparsable
 
 

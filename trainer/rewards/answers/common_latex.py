@@ -6,8 +6,6 @@ steps and returns the same expression. For a formula with anything else in it, i
 Imported only by the process that compares answers, because SymPy takes a second to load.
 """
 
-from __future__ import annotations
-
 import re
 
 import sympy

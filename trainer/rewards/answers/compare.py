@@ -1,7 +1,5 @@
 """Compares a parsed answer with its parsed reference. Imports SymPy."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -5,8 +5,6 @@ distance is at most `ROUNDING_TOLERANCE`. The reference's own tolerance is allow
 unit, but if both have one, they must measure the same.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from fractions import Fraction

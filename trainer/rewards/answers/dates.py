@@ -1,7 +1,5 @@
 """Recognises dates in answers: 5-Jan is neither 5 nor a difference. Often a spreadsheet has made it of 1-5. Pure."""
 
-from __future__ import annotations
-
 import re
 
 _MONTH = r"(?:jan|feb|mar|apr|may|jun|jul|aug|sep|sept|oct|nov|dec)[a-z]*\.?"

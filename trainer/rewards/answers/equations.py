@@ -1,7 +1,5 @@
 r"""Compares equations and the values in them: y = 2x + 3 is 2x - y + 3 = 0, and \\log 8 = 3 means 3. Imports SymPy."""
 
-from __future__ import annotations
-
 import re
 from fractions import Fraction
 

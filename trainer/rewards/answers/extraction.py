@@ -1,7 +1,5 @@
 """Extracts the answer from a response, by the rule that the prompt asks for. Pure; linear in the text's length."""
 
-from __future__ import annotations
-
 import re
 
 from minrl.trainer.models.thinking import split_at_thinking

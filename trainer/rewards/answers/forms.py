@@ -4,8 +4,6 @@ A reference can be used only if the answer checker also recognises it in another
 reference seems fine. `minrl data prepare` tests every reference like this.
 """
 
-from __future__ import annotations
-
 import re
 from fractions import Fraction
 

@@ -7,8 +7,6 @@ simplifying may never end. If there are no values (an unknown function, an integ
 Imported only by the process that compares answers, because SymPy takes a second to load.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from fractions import Fraction
 from functools import lru_cache
@@ -222,7 +220,7 @@ def _evaluate_at(formula: sympy.Basic, point: dict[sympy.Basic, sympy.Expr]) -> 
         if value.is_number and abs(value) > LARGE_VALUE and abs(value) < 10**MAX_DIGITS:
             # Its digits would hide the 1 in a + 1.
             value = sympy.N(substituted, DIGITS + int(sympy.log(abs(value), 10)))
-    except (TypeError, ValueError, AttributeError, ZeroDivisionError, OverflowError):
+    except TypeError, ValueError, AttributeError, ZeroDivisionError, OverflowError:
         return None
     if not getattr(value, "is_number", False) or value.has(sympy.nan, sympy.zoo, sympy.oo, -sympy.oo):
         return value if value in (sympy.oo, -sympy.oo) else None

@@ -8,8 +8,6 @@ The limit is processor time, so that a busy machine grades like an idle one. The
 on large integers, and their result looks like a wrong answer.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import re
@@ -56,7 +54,7 @@ def serve_requests(
         signal.setitimer(signal.ITIMER_PROF, seconds)
         try:
             reply = handle_request(line)
-        except (MemoryError, RecursionError):
+        except MemoryError, RecursionError:
             reply = over_limit_reply
         signal.setitimer(signal.ITIMER_PROF, 0)
         print(reply, file=replies)

@@ -4,8 +4,6 @@ A number that is part of a larger expression is not taken alone: from ``2\sqrt{3
 cm^2`` the 5.
 """
 
-from __future__ import annotations
-
 import re
 
 from minrl.trainer.rewards.answers.unspaced_text import MINUS_WORD, NUMBER_IN_MYRIADS, separate_numbers

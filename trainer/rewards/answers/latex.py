@@ -3,8 +3,6 @@ r"""Parses LaTeX into SymPy expressions with Math-Verify's parser, after rewriti
 Imported only by the process that compares answers, because SymPy takes a second to load.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -102,7 +100,7 @@ def parse_latex(latex: str) -> ParsedFormula:
             raise UncommonError(latex)
         if expression is None:
             expression = latex2sympy(latex, normalization_config=None, conversion_config=_CONFIG)
-    except (MemoryError, RecursionError, UncommonError):
+    except MemoryError, RecursionError, UncommonError:
         raise
     except Exception as error:  # the parser may raise anything
         raise UnreadableError(latex) from error

@@ -1,7 +1,5 @@
 """Writes numbers and formulas for the parser of formulas. Pure."""
 
-from __future__ import annotations
-
 from minrl.trainer.rewards.answers.parsed_answers import FormulaAnswer, NumberAnswer
 
 

@@ -5,8 +5,6 @@ and the answer, each in a box, with its default settings. The expected kind of a
 count.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from pathlib import Path

@@ -4,8 +4,6 @@ The result is for the other modules here and for Math-Verify's parser, which kno
 without braces and no characters beyond ASCII. The meaning of a text never changes.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Callable

@@ -5,8 +5,6 @@ r"""Reads numbers in every notation of references and answers, exactly, as fract
 The input must come from `trainer.rewards.answers.notation`.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from fractions import Fraction
@@ -107,7 +105,7 @@ def _strip_brackets(text: str) -> str:
 def _parse_signed_match(match: re.Match[str]) -> Numeral | None:
     try:
         number = _parse_unsigned_match(match)
-    except (ZeroDivisionError, ValueError):  # 1/0, a digit that the base does not have, or too many digits
+    except ZeroDivisionError, ValueError:  # 1/0, a digit that the base does not have, or too many digits
         return None
     if not (match["sign"] or "").startswith("-"):
         return number

@@ -3,8 +3,6 @@ r"""The kinds of answers: a number with its unit, words, a list, a point, an int
 `trainer.rewards.answers.parsing` creates them, and `trainer.rewards.answers.compare` compares them. Pure data.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from fractions import Fraction
 from typing import Literal

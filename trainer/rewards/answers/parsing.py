@@ -3,8 +3,6 @@ r"""Parses an answer: first its structure, then the numbers and words in it.
 Formulas stay text: `trainer.rewards.answers.formulas` parses them, in a process that can be killed. Pure.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Compares mathematical answers in processes that can be killed. If a process dies, its answer gets `timed_out`."""
 
-from __future__ import annotations
-
 import importlib.util
 import json
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ Each request has a limit of processor time and of memory. If a process dies, bec
 replaced, and its request gets no reply. The other processes continue. Equal requests are sent only once.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import selectors

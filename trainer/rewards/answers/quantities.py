@@ -1,7 +1,5 @@
 r"""Reads numbers with units, times and ratios in answers. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

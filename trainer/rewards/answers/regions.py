@@ -1,7 +1,5 @@
 """Compares sets of real numbers that are written differently: [0, 2] and [2, 5] make [0, 5]. Imports SymPy."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import sympy

@@ -1,7 +1,5 @@
 r"""Reads equations, assignments, inequalities and chains of them. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 

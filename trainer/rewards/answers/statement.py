@@ -1,7 +1,5 @@
 r"""Finds the statement in an answer, without introductions and without conditions on its variables. Pure."""
 
-from __future__ import annotations
-
 import re
 
 from minrl.trainer.rewards.answers.notation import normalize_latex, split_outside_brackets

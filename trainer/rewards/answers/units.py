@@ -5,8 +5,6 @@ conversions must be exact: packages for units calculate in floating point, but 0
 word is a unit by itself, so 5 oranges are wrong if the reference says 5 apples.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from fractions import Fraction

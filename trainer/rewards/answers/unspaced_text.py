@@ -4,8 +4,6 @@ The other modules find a number by the spaces around it. `separate_numbers` adds
 unchanged.
 """
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal
 

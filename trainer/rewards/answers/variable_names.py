@@ -1,7 +1,5 @@
 r"""Names on the left of an equation: x, f(x), x_{\max}, dx/dt, Area. Pure."""
 
-from __future__ import annotations
-
 import re
 
 from minrl.trainer.rewards.answers.words import is_word

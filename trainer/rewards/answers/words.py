@@ -1,7 +1,5 @@
 r"""Recognises answers in words and letters of multiple-choice questions, and not products of variables. Pure."""
 
-from __future__ import annotations
-
 import re
 
 from minrl.trainer.rewards.answers.notation import unwrap_text_commands

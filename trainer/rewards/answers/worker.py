@@ -6,8 +6,6 @@ It imports only other files of this package, so it starts as fast as SymPy. For 
 `trainer.rewards.answers.guard` enforces the limits.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable, Sequence

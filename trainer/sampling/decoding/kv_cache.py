@@ -1,7 +1,5 @@
 """The keys and values of all rows that are being decoded, in memory that is allocated once."""
 
-from __future__ import annotations
-
 import torch
 from torch import Tensor
 from torch.nn.functional import embedding_bag

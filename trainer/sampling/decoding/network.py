@@ -5,8 +5,6 @@ positions, grouped queries, and a gated SiLU. Projections of the same input are 
 `find_unsupported_reason` checks that a model has exactly this form.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """A linear layer of the built-in sampler."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import torch

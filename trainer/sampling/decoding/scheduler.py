@@ -1,7 +1,5 @@
 """Schedules responses: they start when there is room, share a row while they are equal, and leave when they end."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any

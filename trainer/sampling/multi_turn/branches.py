@@ -1,7 +1,5 @@
 """Finds the episode that a response prefix was cut from, so that a branch can have the same past."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

@@ -5,8 +5,6 @@ and fine-tuning append given tokens (`trainer.sampling.multi_turn.given_response
 cases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Builds rollouts from existing responses or texts, with the context of a sampled one, for scoring and SFT."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

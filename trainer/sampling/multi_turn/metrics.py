@@ -1,7 +1,5 @@
 """What is logged and recorded of episodes."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Sequence

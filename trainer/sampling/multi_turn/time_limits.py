@@ -5,8 +5,6 @@ runs N times slower while N of them compete for the interpreter. It also slows d
 sandboxes, outnumber the cores. While all calls only wait, it shows the real time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

@@ -95,7 +95,7 @@ class ToolCallParser:
         start = (known or starts)[0]
         try:
             positional, keywords = _parse_literal_arguments(visible[start.start() :])
-        except (SyntaxError, ValueError, TypeError, RecursionError, MemoryError):
+        except SyntaxError, ValueError, TypeError, RecursionError, MemoryError:
             return [make_malformed_call("the call cannot be read")]
         names = list(self._parameters.get(start[1], {}).get("properties", ()))
         arguments = dict(zip(names, positional, strict=False)) | keywords

@@ -5,8 +5,6 @@ ends the trial, because it is not a wrong answer. `task.tool_errors` and `task.t
 instead. It is then counted, and the user is warned.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import re

@@ -3,8 +3,6 @@
 `benchmarks/gym_audit.py` writes the results.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import importlib.util
 import json

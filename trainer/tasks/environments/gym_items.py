@@ -4,8 +4,6 @@ The same request gives the same problems in the same order, in every process and
 draw from nothing that differs there (`gym_audit`).
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import json
@@ -153,7 +151,7 @@ def _read_cache(path: Path | None) -> list[str] | None:
         return None
     try:
         *lines, digest = gzip.decompress(path.read_bytes()).decode().splitlines()
-    except (OSError, EOFError, ValueError):
+    except OSError, EOFError, ValueError:
         return None
     return lines if digest == _hash_lines(lines) else None
 

@@ -6,8 +6,6 @@ JSON list ``[<part's number>, <question>, <answer>, <difficulty>, <item>]``, whe
 last line is ``{"made": [<problems of each part>], "ended": null, "exhausted", "late" or an error}``.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os

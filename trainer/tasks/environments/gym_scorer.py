@@ -8,8 +8,6 @@ can evaluate only literals, and parse no names of Python's built-in functions. W
 no files, start no processes and open no connections.
 """
 
-from __future__ import annotations
-
 import ast
 import builtins
 import json
@@ -36,7 +34,7 @@ def score_request(line: str) -> str:
     name, config, item, text = json.loads(line)
     try:
         score = float(_get_dataset(name, json.dumps(config, sort_keys=True)).score_answer(text, ast.literal_eval(item)))
-    except (MemoryError, RecursionError):
+    except MemoryError, RecursionError:
         raise
     except Exception:
         return "0.0"

@@ -8,8 +8,6 @@ The dataset itself scores each answer, with 1 for a right one. `gym_audit` lists
 reliable. `gym_items` makes the problems, and `gym_scorer` scores answers in separate processes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import math

@@ -1,4 +1,4 @@
-"""Environments of the package `verifiers` (0.4, its v1 interface).
+"""Environments of the package `verifiers` (0.5, its v1 interface).
 
     task=verifiers task.params.environment=reverse-text task.params.heldout_problems=100
 
@@ -6,8 +6,6 @@ An environment has problems, and the score is the weighted sum of its rewards. I
 loads the rows, and others answer turns and score episodes, with limits on time and memory, and without the network.
 `verifiers_plugin` rejects environments that need more. Nothing here imports verifiers.
 """
-
-from __future__ import annotations
 
 import importlib.util
 import json
@@ -316,7 +314,7 @@ def find_environment_file(name: str) -> Path | None:
     package, _, submodule = module.partition(".")
     try:
         spec = importlib.util.find_spec(package)  # imports nothing, but would for a name with dots
-    except (ImportError, ValueError):
+    except ImportError, ValueError:
         return None
     if spec is None:
         return None

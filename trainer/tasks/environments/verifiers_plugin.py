@@ -8,8 +8,6 @@ that need a runtime, and the others would look like the full score. `verifiers_r
 This module imports verifiers and nothing of the trainer, because only scripts import it.
 """
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import sys
@@ -70,7 +68,7 @@ def find_environment(name: str, arguments: Mapping[str, Any]) -> VerifiersEnviro
         taskset = getattr(module, attribute, None) if attribute else taskset_class(name)
     except (AttributeError, TypeError, ValueError, ImportError) as error:
         legacy_note = (
-            " of verifiers 0.4 (its load_environment is of earlier ones)" if _is_legacy_environment(name) else ""
+            " of verifiers 0.5 (its load_environment is of earlier ones)" if _is_legacy_environment(name) else ""
         )
         reason = "cannot be imported" if isinstance(error, ImportError) else f"is no environment{legacy_note}"
         raise RefusedError(f"{reason}: {format_error_line(error.__cause__ or error)}") from error

@@ -7,8 +7,6 @@ prefix can begin in a later turn. An environment whose earlier messages then dif
 Like `verifiers_plugin`, only scripts import this module.
 """
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import AsyncIterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Loads the rows of a `verifiers` environment in a separate process, and splits them into training and held-out."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -72,7 +72,7 @@ def main() -> None:
                 output = runner.run(score_or_replay(*json.loads(line)))
             except RefusedError as error:
                 output = {"refused": str(error)}
-            except (MemoryError, RecursionError):
+            except MemoryError, RecursionError:
                 raise
             except Exception as error:
                 if isinstance(error.__cause__, MemoryError | RecursionError):  # verifiers wraps all errors of rewards

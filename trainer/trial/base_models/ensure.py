@@ -3,8 +3,6 @@
 Toy models and fine-tuned models are kept under the hash of everything that shapes them.
 """
 
-from __future__ import annotations
-
 import itertools
 import sys
 from collections.abc import Iterator

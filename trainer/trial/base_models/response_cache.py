@@ -4,8 +4,6 @@ Variants differ only after step 0. So a trial's first evaluation takes seconds, 
 of their base.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import asdict, replace
 from pathlib import Path

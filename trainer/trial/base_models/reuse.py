@@ -4,8 +4,6 @@ A base model's id covers all of its task's settings. Many of them, such as the n
 demonstration and so no weight.
 """
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import suppress
 from dataclasses import asdict

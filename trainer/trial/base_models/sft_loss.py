@@ -1,7 +1,5 @@
 """The loss of supervised training, and its gradient. Examples are encoded like sampled responses."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 

@@ -8,8 +8,6 @@ differ in how long they need. So bases of different seeds are about equally good
 necessary.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator, Sequence
 

@@ -4,8 +4,6 @@ Every command and the dashboard show these warnings. Their texts hold no measure
 shown once. A warning needs the problem in all steps since the start, or in the newest `WINDOW_STEPS` steps.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Shows the progress of one trial: a line per step in a log, or one updated line on a terminal."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The table of a trial's estimated needs, for the terminal."""
 
-from __future__ import annotations
-
 from minrl.core.machine_check import format_bytes
 from minrl.core.text_table import TextTable
 from minrl.trainer.trial.forecast.estimate import TrialEstimate

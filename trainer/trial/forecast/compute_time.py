@@ -7,8 +7,6 @@ than NVLink (`transfers`), and the start. A trial logs its actual times under ti
 benchmarks/studies/work.md compares the estimates with published runs.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 from itertools import pairwise

@@ -3,8 +3,6 @@
 On a GPU, `RESERVED_GIB` is added to the estimate, for the driver and for fragmented memory.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Finds settings that make a trial fit into its memory."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple

@@ -12,8 +12,6 @@ rollout.max_tokens_in_flight, engine.micro_batch_tokens and logit_chunk_tokens a
 tokens does not reach.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Dry runs, the checks before a start and out-of-memory errors all get their advice here.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 

@@ -4,8 +4,6 @@ Ray starts trials on the same GPU as long as their reserved shares add up to at 
 share of the memory that it needs (`Estimate.gpu_share`), so that all of them fit.
 """
 
-from __future__ import annotations
-
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.accelerators import MachineSpec
 

@@ -4,8 +4,6 @@ A trial chooses for the GPU that it runs on, and a forecast for the one that it 
 only `engine.fit_to_gpu`, so they are the same on every machine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

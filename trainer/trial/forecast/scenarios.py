@@ -3,8 +3,6 @@
 The numbers come from public logs of other trainers. benchmarks/studies/work.md describes them and their check.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from statistics import NormalDist

@@ -8,8 +8,6 @@ A pretrained model's sizes come only from its config.json. `model_configs/` has 
 of presets, under their names on the Hub, so that built-in sweeps are planned without a network.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, replace

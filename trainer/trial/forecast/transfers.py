@@ -1,7 +1,5 @@
 """Estimates what a large trial needs of the links between its GPUs, and of its disk."""
 
-from __future__ import annotations
-
 from minrl.core.machine_check import format_bytes
 from minrl.core.values import pluralize
 from minrl.trainer.config import TrialConfig

@@ -4,8 +4,6 @@ A trial's own adapter cannot show this, because its first steps change log-proba
 Reading the adapter back cannot either, because a CUDA graph may read other memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 

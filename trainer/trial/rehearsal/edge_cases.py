@@ -1,7 +1,5 @@
 """Tries the cases that a trial meets rarely or late, with the real engine, sampler, grader and step function."""
 
-from __future__ import annotations
-
 import math
 import shutil
 import time

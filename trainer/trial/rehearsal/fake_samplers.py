@@ -1,7 +1,5 @@
 """Chosen responses and verdicts, with which a training step meets cases that are rare or come late."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from itertools import cycle, islice

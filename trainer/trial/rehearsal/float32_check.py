@@ -1,7 +1,5 @@
 """Compares what the engine has computed (`probe`) with the saved policy in plain float32 (`float32_model`)."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ It shares no arithmetic with the trainer, and so has its own short form of the l
 After you change a limit of the comparison with it, run benchmarks/gradient_errors.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path

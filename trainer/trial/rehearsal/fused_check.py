@@ -1,7 +1,5 @@
 """Compares `engine.fused` with the plain operations on one layer of the model's shape: its gradient, and its time."""
 
-from __future__ import annotations
-
 import copy
 import time
 from dataclasses import dataclass

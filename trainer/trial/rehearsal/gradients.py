@@ -4,8 +4,6 @@ The rounding error depends on the model and on the parameter. So its limits are 
 causes in the plain model, on the same batch. `benchmarks/gradient_errors.py` measures how much of them is used.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """What the process of a rehearsal gets, and how it reports. Imports no torch."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Measures what one step cannot show by its metrics: compilation, growing memory, and tools that never ran."""
 
-from __future__ import annotations
-
 import gc
 import os
 from collections import defaultdict

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 import torch
 from torch import Tensor
@@ -31,7 +31,7 @@ from minrl.trainer.trial.rehearsal.probe_batch import GROUP_SIZE, ProbeBatch
 if TYPE_CHECKING:
     from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
 
-ProbedEngine: TypeAlias = "TorchEngine | DeepSpeedEngine"
+type ProbedEngine = TorchEngine | DeepSpeedEngine
 
 LOGIT_CHUNK_TOKENS = 40
 ADAPTER_SIZE = 0.2  # the norm of an adapter's change, as a share of its weight's norm
@@ -107,8 +107,8 @@ def _shift_scores(scores: Scores, batch: ProbeBatch) -> Scores:
     """The old policy's and the reference's log-probabilities, from the policy's own `scores`."""
     return replace(
         scores,
-        logprobs=list(map(torch.sub, scores.logprobs, batch.log_ratios)),
-        ref_logprobs=list(map(torch.sub, scores.logprobs, batch.reference_log_ratios)),
+        logprobs=list(map(torch.sub, scores.logprobs, batch.log_ratios, strict=True)),
+        ref_logprobs=list(map(torch.sub, scores.logprobs, batch.reference_log_ratios, strict=True)),
     )
 
 

@@ -1,7 +1,5 @@
 """Builds the batch on which the engine and the plain model compute a gradient. Each part of an update matters in it."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

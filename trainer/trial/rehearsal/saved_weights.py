@@ -3,8 +3,6 @@
 Log-probabilities cannot show this: two steps change them by less than rounding does.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Mapping
 from dataclasses import dataclass

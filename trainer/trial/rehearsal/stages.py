@@ -7,8 +7,6 @@
 The first two use `trainer.trial.run`, like any trial. Only the evaluations and the later batches are smaller.
 """
 
-from __future__ import annotations
-
 import pickle
 import shutil
 import sys
@@ -185,7 +183,7 @@ class _RehearsalTrial(TrialCallback):
             if status.step >= step:
                 return
 
-    def _run(self) -> Generator[TrialStatus, None, None]:
+    def _run(self) -> Generator[TrialStatus]:
         job = self._job
         self._started_at = time.monotonic()
         bases_dir = job.folder / ".bases"

@@ -1,7 +1,5 @@
 """Builds a very small model that stands in for a real one, with its architecture, tokenizer and positions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import torch

@@ -1,7 +1,5 @@
 """Makes a study of joined runs: gives each a seed and a state, places values without a step, and checks it."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence

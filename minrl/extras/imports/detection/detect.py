@@ -1,7 +1,5 @@
 """Reads files, folders and servers of other tools as one study."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import product

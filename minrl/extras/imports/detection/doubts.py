@@ -1,7 +1,5 @@
 """Collects the open questions about a reading, each of which makes the study a draft."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Groups the parts of all files by their form, chooses the main family, and adds the families that have its runs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Joins the pieces of each run. Of several attempts at a run, one counts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Turns JSON and JSON lines into sheets. Keys name columns, unless they name methods, seeds or steps."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Gives each piece of a family its variant, seed and axes, from its columns, its name, its path or its settings."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reshapes tables that have a column for each run or seed, so that a row belongs to one run."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 

@@ -3,8 +3,6 @@
 A number has a meaning only if the name states it, as in ``seed3`` or ``checkpoint-100``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Reads the numbers that scripts print."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Writes down, as a study file, how minrl has read files without one. It is a start for the user's edits."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Reports in a few lines how the files were read, with the command for each other possible reading."""
 
-from __future__ import annotations
-
 import glob
 import os
 import shlex

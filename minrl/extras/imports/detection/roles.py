@@ -1,7 +1,5 @@
 """Gives the columns of a table their roles, by their names and by the user's options."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field

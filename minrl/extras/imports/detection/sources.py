@@ -1,7 +1,5 @@
 """Finds the files of sources, and reads each with the reader of its kind."""
 
-from __future__ import annotations
-
 import glob
 import gzip
 import os
@@ -15,7 +13,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from shlex import quote
-from typing import TypeVar
 
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core.errors import ConfigError
@@ -43,8 +40,6 @@ from minrl.extras.imports.formats.wandb_server import parse_wandb_project, read_
 from minrl.extras.imports.groups import group_into_lists
 from minrl.extras.imports.pieces import FilePart, RunPiece
 from minrl.trainer.records.earlier_ends import skip_earlier_ends
-
-Item = TypeVar("Item")
 
 _TABLE_SUFFIXES = (".csv", ".tsv", ".parquet", ".json", ".jsonl", ".ndjson", ".xlsx", ".xls", ".arrow", ".feather")
 SUFFIXES_BY_KIND: Mapping[str, tuple[str, ...]] = {
@@ -366,7 +361,7 @@ class _SourceFileReader:
                 ]
                 parts[index] = replace(part, pieces=pieces)
 
-    def _with_progress(self, items: Iterable[Item]) -> Iterator[Item]:
+    def _with_progress[Item](self, items: Iterable[Item]) -> Iterator[Item]:
         for item in items:
             yield item
             self.done += 1

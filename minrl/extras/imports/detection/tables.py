@@ -1,7 +1,5 @@
 """Splits the rows of a sheet into pieces of runs. No value overwrites another one."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

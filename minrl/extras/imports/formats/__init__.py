@@ -5,8 +5,6 @@
 - `table_files` and `markdown` open the tables and JSON that any script may have written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from minrl.extras.imports.formats import (

@@ -3,8 +3,6 @@
 Checked in the sources of verl 0.2 and 0.9.1, OpenRLHF 0.11.2, transformers 5.23 and ms-swift 4.6.0.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Turns the results of evaluation tools into sheets: names their runs, and keeps the newest of repeated results."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections import Counter, defaultdict

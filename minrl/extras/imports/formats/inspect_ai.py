@@ -3,8 +3,6 @@
 The epochs of a sample are the responses to one problem.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 import zipfile
@@ -35,7 +33,6 @@ from minrl.extras.imports.formats.json_rows import (
 from minrl.extras.imports.formats.sheet import Sheet, ToolFormat
 
 _JSON_HEADER = re.compile(rb'\W*"version"\s*:\s*\d+\s*,\s*"status"\s*:\s*"\w+"\s*,\s*"eval"\s*:')
-_ZSTANDARD = 93  # Python's zipfile reads this method only from 3.14 on
 _GRADES = {"C": 1.0, "P": 0.5, "I": 0.0, "N": 0.0}
 _BOOLEAN_WORDS = {"yes": 1.0, "true": 1.0, "no": 0.0, "false": 0.0}
 _SPREAD_METRICS = ("stderr", "bootstrap_stderr", "bootstrap_std", "std", "var")
@@ -74,14 +71,17 @@ def _read_eval_archive(file: Path) -> JsonRow:
             parts = {
                 member.filename: parse_json_bytes(_read_zip_member(file, archive, member), file) for member in needed
             }
-    except (zipfile.BadZipFile, zlib.error, struct.error, pa.ArrowException, OSError, EOFError, RuntimeError):
+    except zipfile.BadZipFile, zlib.error, struct.error, pa.ArrowException, OSError, EOFError, RuntimeError:
         raise ConfigError(f"{file} is not a valid log of Inspect: copy it again, or remove it") from None
     return dict_or_empty(parts.get("header.json")) | {"samples": parts.get("summaries.json")}
 
 
 def _read_zip_member(file: Path, archive: zipfile.ZipFile, member: zipfile.ZipInfo) -> bytes:
-    """Unpacks no more bytes than the archive declares."""
-    if member.compress_type != _ZSTANDARD:
+    """Unpacks no more bytes than the archive declares.
+
+    Inspect splits a member into several frames of Zstandard, and `zipfile` reads only the first.
+    """
+    if member.compress_type != zipfile.ZIP_ZSTANDARD:
         with archive.open(member) as opened:
             return opened.read(member.file_size)
     with file.open("rb") as raw:
@@ -130,7 +130,7 @@ def _parse_evaluation(file: Path, log: JsonRow) -> BenchmarkEvaluation:
 def _get_creation_time(metadata: JsonRow, file: Path) -> str:
     try:
         return datetime.fromisoformat(str(metadata.get("created"))).astimezone(UTC).isoformat()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return parse_file_timestamp(file)
 
 

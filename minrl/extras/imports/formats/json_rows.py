@@ -1,7 +1,5 @@
 """What all formats need: JSON with clear errors, numbers, and one row for each step."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any

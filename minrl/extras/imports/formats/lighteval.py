@@ -1,7 +1,5 @@
 """Reads the results and details of lighteval. Checked in the sources of 0.8.1 and 0.13.0."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -127,7 +125,7 @@ def _read_problem_rows(file: Path, prefix: str) -> list[JsonRow]:
         if size > limits.MAX_UNPACKED_BYTES or metadata.num_rows > limits.MAX_VALUES:
             raise limits.LimitError(f"{file} unpacks to more than the limit of {limits.MAX_UNPACKED_BYTES >> 30} GiB")
         lines = opened.read(columns).to_pylist()
-    except (pa.ArrowException, OSError):
+    except pa.ArrowException, OSError:
         raise ConfigError(f"{file} is not a valid Parquet file: copy it again, or remove it") from None
     rows = []
     for index, line in enumerate(lines):

@@ -1,7 +1,5 @@
 """Reads ``trainer_log.jsonl`` of LLaMA-Factory. Checked in the source of 0.9.5."""
 
-from __future__ import annotations
-
 import re
 from functools import partial
 from pathlib import Path

@@ -3,8 +3,6 @@
 The harness's seeds choose few-shot examples and responses. They are not seeds of training, so they are not read.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -1,7 +1,5 @@
 """Reads tables in Markdown."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import groupby

@@ -3,8 +3,6 @@
 Files are read directly. MLflow's client rejects folders and newer databases, and would upgrade older ones.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections import defaultdict
 from collections.abc import Iterable, Mapping

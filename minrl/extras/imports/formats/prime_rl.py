@@ -3,8 +3,6 @@
 The trainer and the orchestrator write to the same file, several lines a step. The orchestrator runs ahead.
 """
 
-from __future__ import annotations
-
 import re
 from functools import partial
 from pathlib import Path

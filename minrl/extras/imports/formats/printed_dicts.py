@@ -4,8 +4,6 @@ A dict rarely has its step. To print one, tqdm erases the progress bar, writes t
 the current step. If the output goes to a file, Python may buffer the dicts, so they appear after later bars.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Defines the protocol-buffer messages of event files and W&B's run files, with only the fields that are needed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from typing import Any

@@ -1,7 +1,5 @@
 """Converts the settings of a run to flat text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -42,7 +40,7 @@ def read_settings_file(file: Path) -> dict[str, str]:
         return flatten_settings(read_yaml(file, max_bytes=MAX_IMPORTED_YAML_BYTES))
     except LimitError as error:
         raise LimitError(f"{file}: {error}") from None
-    except (ConfigError, ValueError):
+    except ConfigError, ValueError:
         return {}
 
 

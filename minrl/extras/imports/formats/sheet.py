@@ -1,7 +1,5 @@
 """The rows of a file, before anything is known about its runs."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Checked in the sources of transformers 5.23, wandb 0.32, inspect-ai 0.3.298, and of the trainers in this package.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from pathlib import Path

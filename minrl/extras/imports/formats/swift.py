@@ -3,8 +3,6 @@
 ms-swift makes a folder such as ``v0-20250101-120000`` at each start: for another run, another attempt or a resume.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence

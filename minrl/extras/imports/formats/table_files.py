@@ -1,7 +1,5 @@
 """Opens tables and JSON, without a look at what their columns mean. Large files get a faster method."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from contextlib import suppress
@@ -64,7 +62,7 @@ def _read_with_arrow(path: Path) -> pd.DataFrame | None:
             table = csv.read_csv(path, parse_options=csv.ParseOptions(delimiter=separator))
         else:
             return None
-    except (pa.ArrowException, OSError, LimitError):  # the other reader reports it with the file's name
+    except pa.ArrowException, OSError, LimitError:  # the other reader reports it with the file's name
         return None
     num_numeric = sum(pa.types.is_floating(dtype) or pa.types.is_integer(dtype) for dtype in table.schema.types)
     if any(map(pa.types.is_binary, table.schema.types)):  # not UTF-8, which the other reader reports
@@ -118,6 +116,6 @@ def _parse_lines_in_bulk(lines: Sequence[bytes]) -> list[Any]:
         return []
     try:
         rows: list[Any] = json.loads(b"[" + b",".join(lines) + b"]")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return []
     return rows if len(rows) == len(lines) else []

@@ -1,7 +1,5 @@
 """Reads TensorBoard's event files."""
 
-from __future__ import annotations
-
 import re
 import struct
 from collections import defaultdict
@@ -110,7 +108,7 @@ def _decode_scalar(value: Any) -> float | None:
         return None
     tensor = value.tensor
     if tensor.tensor_content and tensor.dtype in _DTYPES:
-        numbers = np.frombuffer(tensor.tensor_content, _DTYPES[tensor.dtype])
+        numbers: npt.NDArray[Any] = np.frombuffer(tensor.tensor_content, _DTYPES[tensor.dtype])
     else:
         numbers = np.array([*tensor.float_val, *tensor.double_val])
     return float(numbers[0]) if len(numbers) == 1 else None
@@ -123,7 +121,7 @@ def _extract_trainer_arguments(events: Mapping[int, Any]) -> dict[str, str]:
             if value.tag == _ARGUMENTS_TAG:
                 try:
                     return flatten_settings(parse_json(value.tensor.string_val[0]))
-                except (IndexError, ValueError):
+                except IndexError, ValueError:
                     return {}
     return {}
 
@@ -145,7 +143,7 @@ Bytes = npt.NDArray[np.uint8]
 def decode_scalars_in_bulk(content: bytes, starts: Ints, sizes: Ints) -> Iterator[MetricChunk]:
     """The values of all records with one scalar, as columns. A tag may have several columns."""
     data = np.frombuffer(content, np.uint8)
-    for size in np.unique(sizes[sizes > _TIME_BYTES + _VALUE_BYTES]):
+    for size in np.unique(sizes[sizes > _TIME_BYTES + _VALUE_BYTES]).tolist():
         indices = np.flatnonzero(sizes == size)
         rows = data[starts[indices, None] + np.arange(size)]
         for step_bytes in range(min(6, size - _TIME_BYTES - _VALUE_BYTES)):
@@ -173,7 +171,8 @@ def _has_step_of_width(rows: Bytes, step_bytes: int) -> npt.NDArray[np.bool_]:
 
 def _decode_varints(digits: Bytes) -> Ints:
     """Decodes varints, [n, num_bytes] to [n]. They have seven bits per byte, lowest first."""
-    return (digits.astype(np.int64) & 127) @ (1 << 7 * np.arange(digits.shape[1], dtype=np.int64))
+    numbers: Ints = (digits.astype(np.int64) & 127) @ (1 << 7 * np.arange(digits.shape[1], dtype=np.int64))
+    return numbers
 
 
 def _group_identical_rows(rows: Bytes) -> Iterator[tuple[bytes, Any]]:

@@ -1,7 +1,5 @@
 """Reads ``metrics.jsonl`` and ``config.json`` of tinker-cookbook. Checked in the source of 0.8.1."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

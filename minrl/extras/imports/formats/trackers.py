@@ -1,7 +1,5 @@
 """Reads the files of tools that record whole runs: MLflow, W&B, Hugging Face's trainers and TensorBoard."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace

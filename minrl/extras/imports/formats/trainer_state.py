@@ -1,7 +1,5 @@
 """Reads ``trainer_state.json`` of Hugging Face's trainers, including TRL's."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from pathlib import Path

@@ -3,8 +3,6 @@
 `trainer.validation_data_dir` has held-out problems, and `trainer.rollout_data_dir` has those of training.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads W&B's run files. An offline run is stored completely in ``run-<id>.wandb``."""
 
-from __future__ import annotations
-
 import json
 import struct
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Reads runs from W&B's server with W&B's own client."""
 
-from __future__ import annotations
-
 import re
 import time
 from datetime import datetime

@@ -3,8 +3,6 @@
 The table of keys in docs/reference/study_file.md and the JSON schema are generated from `KEYS`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -33,7 +31,7 @@ RowFilter = Mapping[str, tuple[str | None, ...]]  # values by column; None is an
 _SCALAR_TYPES = ["string", "number", "boolean"]
 _CELL: Schema = {"type": [*_SCALAR_TYPES, "null"]}
 _TEXT = _CELL | {"minLength": 1}
-_TEXTS = _TEXT | {"type": [*_CELL["type"], "array"], "items": _TEXT | {"type": _SCALAR_TYPES}}
+_TEXTS: dict[str, Any] = _TEXT | {"type": [*_CELL["type"], "array"], "items": _TEXT | {"type": _SCALAR_TYPES}}
 _TEXT_MAPPING: Schema = {"type": "object", "additionalProperties": {"type": _SCALAR_TYPES}}
 _FILTER: Schema = {"type": "object", "additionalProperties": {"type": _TEXTS["type"], "items": _CELL}}
 _OF_METRIC = {"from": _CELL, "where": _FILTER, "unit": _CELL, "better": one_of(["higher", "lower", None])}

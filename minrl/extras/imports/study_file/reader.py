@@ -3,8 +3,6 @@
 Every row is used, or is counted under the key of the study file that excludes it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Finds the files that a study file names, and turns each into rows. Placeholders in paths become columns."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence

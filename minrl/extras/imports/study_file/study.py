@@ -1,7 +1,5 @@
 """Makes a study of what the reader has loaded. It gets the same checks as runs that minrl has detected."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any

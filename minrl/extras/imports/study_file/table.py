@@ -1,7 +1,5 @@
 """The rows of all files of one source as one table, which knows where each row is from."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from copy import copy
 from pathlib import Path

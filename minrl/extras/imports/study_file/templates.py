@@ -1,7 +1,5 @@
 """Texts with placeholders, such as ``{variant}-s{seed}``, and arithmetic on columns, such as ``correct / total``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass

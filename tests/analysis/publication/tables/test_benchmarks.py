@@ -1,7 +1,5 @@
 """The table of variants by benchmarks: its levels, its mean, its base model and its stars."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

@@ -1,7 +1,5 @@
 """`Study.answer` on runs with planted effects, with the claims files of the paper's sweeps."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from html import unescape

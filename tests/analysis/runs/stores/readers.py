@@ -1,7 +1,5 @@
 """Checks that a sweep's folders and its copy in MLflow give equal results."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pandas as pd

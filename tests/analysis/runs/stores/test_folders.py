@@ -1,7 +1,5 @@
 """The trial folders give the same frames as MLflow, and no run of either source is left out without a warning."""
 
-from __future__ import annotations
-
 import math
 import shutil
 import socket

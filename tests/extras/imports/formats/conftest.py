@@ -1,7 +1,5 @@
 """Writes small files, and reads a folder with the formats."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Results of lm-evaluation-harness, lighteval and Inspect, and the responses that verl dumps."""
 
-from __future__ import annotations
-
 import io
 import json
 import struct

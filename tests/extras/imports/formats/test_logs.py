@@ -1,7 +1,5 @@
 """Console output, the logs of trainers, and the files next to them."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """Metrics get minrl's names only where they mean the same."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Each run of W&B has one counter of steps, and a failed page of history is read again."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """How long a sweep takes is what its trials took, times those that are left, over how many run at once."""
 
-from __future__ import annotations
-
 import os
 import socket
 from dataclasses import replace

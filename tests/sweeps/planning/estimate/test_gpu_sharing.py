@@ -1,7 +1,5 @@
 """Trials that share a GPU reserve what they need of its memory, so that Ray starts as many as fit."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from io import StringIO
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`minrl sweep --dry-run --machine`: a plan for GPUs that are not here."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a dry run tells of memory, time and of what this machine lacks; what a GPU scale does without a GPU."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from io import StringIO
 from pathlib import Path

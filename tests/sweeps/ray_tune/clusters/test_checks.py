@@ -1,7 +1,5 @@
 """`minrl sweep --address` on a real Ray cluster of two nodes: what cannot run is said before anything is written."""
 
-from __future__ import annotations
-
 import math
 import os
 import signal
@@ -67,6 +65,7 @@ def test_a_port_of_something_else_is_no_cluster(
     minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cluster, "CONNECT_TIMEOUT_S", math.inf)  # Ray's first complaint ends it, not the time
+    monkeypatch.setenv("RAY_AUTH_TOKEN", SIGNED["RAY_AUTH_TOKEN"])
     write_spec()
     with socket.create_server(("127.0.0.1", 0)) as other:
         address = f"127.0.0.1:{other.getsockname()[1]}"
@@ -76,14 +75,18 @@ def test_a_port_of_something_else_is_no_cluster(
 
 
 @pytest.mark.long
-def test_another_token_is_named_as_the_cause(
+def test_another_token_or_none_is_named_as_the_cause(
     minrl: Minrl, tmp_path: Path, write_spec: Callable[..., Path], address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cluster, "CONNECT_TIMEOUT_S", math.inf)
     write_spec()
     monkeypatch.setenv("RAY_AUTH_MODE", "token")
     monkeypatch.setenv("RAY_AUTH_TOKEN", SIGNED["RAY_AUTH_TOKEN"][::-1])
-    assert "rejects this machine's token: set RAY_AUTH_MODE" in refused(minrl, tmp_path, "--address", address)
+    assert "this machine lacks the token" in refused(minrl, tmp_path, "--address", address)
+    monkeypatch.delenv("RAY_AUTH_MODE")
+    monkeypatch.delenv("RAY_AUTH_TOKEN")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    assert "this machine lacks the token" in refused(minrl, tmp_path, "--address", address)
 
 
 @pytest.mark.long

@@ -1,7 +1,5 @@
 """`minrl submit` with a sweep file whose trials are a command."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

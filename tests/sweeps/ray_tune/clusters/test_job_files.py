@@ -1,7 +1,5 @@
 """A job gets the files that its trials need, and no other private ones."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

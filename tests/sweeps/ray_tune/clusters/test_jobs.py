@@ -3,8 +3,6 @@
 Each client is a process: Ray reads a cluster's token from the environment once in a process.
 """
 
-from __future__ import annotations
-
 import shutil
 import signal
 import subprocess

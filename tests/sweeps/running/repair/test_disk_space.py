@@ -1,7 +1,5 @@
 """`minrl status` shows a sweep's size, and `minrl doctor --remove-weights` frees it without changing a result."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`minrl doctor` names whatever is wrong in a runs folder; what it says would help does."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from pathlib import Path

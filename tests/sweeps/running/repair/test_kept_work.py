@@ -1,7 +1,5 @@
 """Running the same command again keeps all work, and finishes what a kill or a lost file has left."""
 
-from __future__ import annotations
-
 import socket
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """What a sweep takes over from another is in MLflow while the rest of it runs."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """One trial is stopped for good, whether it runs, waits or has failed, and may be taken up again."""
 
-from __future__ import annotations
-
 import os
 import socket
 import time

@@ -1,7 +1,5 @@
 """`minrl sync`, and `minrl doctor` on the store: what it lacks is told and sent; what it has stays as it is."""
 
-from __future__ import annotations
-
 import io
 import shutil
 import socket

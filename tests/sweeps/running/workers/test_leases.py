@@ -1,7 +1,5 @@
 """Only one worker has a trial at a time, and the trial of a vanished worker is free."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack

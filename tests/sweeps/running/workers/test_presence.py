@@ -1,7 +1,5 @@
 """Whether a worker is there, on this machine and on another one, whose clock may be wrong."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

@@ -1,7 +1,5 @@
 """The process of a worker's trials, killed at the moments when it has no trial."""
 
-from __future__ import annotations
-
 import multiprocessing
 import threading
 import time

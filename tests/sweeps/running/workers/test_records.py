@@ -1,7 +1,5 @@
 """What a worker writes for trials whose processes died, in the words of `minrl status`."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Workers whose machines share only storage: here a folder stands for it, and each machine has its own copy."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Workers that share a sweep, in real processes. A killed one loses nothing, and another one resumes its trial."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import time

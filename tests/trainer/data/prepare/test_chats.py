@@ -1,7 +1,5 @@
 """System messages and earlier turns of a dataset reach the problems, from raw files and from prepared sets."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Sets in the layouts that people and packages write, prepared without naming a column; and damage by spreadsheets."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """From a published set to a folder: what is left out and counted, what is written, and what never is."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

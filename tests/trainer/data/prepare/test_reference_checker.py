@@ -1,7 +1,5 @@
 """Which references are kept: those that are read, and with them every other form of theirs."""
 
-from __future__ import annotations
-
 from importlib.metadata import version
 
 import pytest

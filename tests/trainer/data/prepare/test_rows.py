@@ -1,7 +1,5 @@
 """One row of each published set, as its authors wrote it down."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

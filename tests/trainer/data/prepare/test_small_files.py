@@ -1,7 +1,5 @@
 """Small files in the forms that programs write, each with the problems that it holds or the words of its message."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from pathlib import Path

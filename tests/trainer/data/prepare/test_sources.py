@@ -1,7 +1,5 @@
 """Files in the forms in which the sets are published, and in forms in which they must not be read."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

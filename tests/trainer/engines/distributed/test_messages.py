@@ -1,7 +1,5 @@
 """Messages between ranks arrive as they were sent."""
 
-from __future__ import annotations
-
 import pickle
 
 import pytest

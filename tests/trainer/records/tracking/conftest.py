@@ -1,7 +1,5 @@
 """Directories of trials as the trainer leaves them, and what a store holds of them."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """A description in MLflow follows the results, and keeps what a user has written in it."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """The mirror against real stores: SQLite files, and an MLflow server that is killed and started again."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import logging

@@ -1,7 +1,5 @@
 """Finished policies as models in MLflow: sent once, read by MLflow itself, and wherever the runs folder lies."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

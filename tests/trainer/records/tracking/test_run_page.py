@@ -1,7 +1,5 @@
 """What the page of a trial's run shows besides its curves."""
 
-from __future__ import annotations
-
 import sys
 import time
 from dataclasses import replace

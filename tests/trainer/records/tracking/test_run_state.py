@@ -1,7 +1,5 @@
 """Retired and replaced runs, as MLflow's table shows them."""
 
-from __future__ import annotations
-
 import pytest
 from mlflow import MlflowClient
 

@@ -1,7 +1,5 @@
 """What reaches MLflow: keys that it accepts, and the rows that its own client would write."""
 
-from __future__ import annotations
-
 import math
 import sqlite3
 

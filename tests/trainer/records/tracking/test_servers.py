@@ -1,7 +1,5 @@
 """Servers as companies run them: with a private certificate, under a host name, and with slow storage behind them."""
 
-from __future__ import annotations
-
 import datetime
 import json
 import ssl

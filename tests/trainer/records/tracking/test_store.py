@@ -1,7 +1,5 @@
 """What is asked of an MLflow store."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

@@ -1,7 +1,5 @@
 """Sweeps of one name stay apart in a store."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A simulated server of W&B on this machine, which stores the history of runs as W&B's client sends it."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import threading

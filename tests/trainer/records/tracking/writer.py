@@ -5,8 +5,6 @@ python -m tests.trainer.records.tracking.writer RECORD SECONDS [TRACKING_URI PAR
 Says that it is ready, waits for a line, and says at the end how long its mean step took.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable

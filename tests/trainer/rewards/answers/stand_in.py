@@ -1,7 +1,5 @@
 """A checker that misbehaves as its answer tells it to: what a library does to a hostile answer, without the library."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Votes: which texts are one answer, without asking the judge."""
 
-from __future__ import annotations
-
 import pytest
 
 from minrl.trainer.rewards.answers.canonical import canonicalize_answer

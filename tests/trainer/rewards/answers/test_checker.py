@@ -4,8 +4,6 @@ judgements.csv holds them by kind of notation; its last kinds are what an attemp
 wrong answers that look right.
 """
 
-from __future__ import annotations
-
 import csv
 from pathlib import Path
 

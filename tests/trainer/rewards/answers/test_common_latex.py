@@ -1,7 +1,5 @@
 """The quick reader of formulas gives what latex2sympy gives, or nothing."""
 
-from __future__ import annotations
-
 import csv
 import random
 from collections.abc import Callable
@@ -87,5 +85,5 @@ def _read(latex: str) -> object:
     """None also where SymPy itself raises, as it then does for latex2sympy."""
     try:
         return parse_formula(latex)
-    except (TypeError, ValueError, ZeroDivisionError):
+    except TypeError, ValueError, ZeroDivisionError:
         return None

@@ -1,7 +1,5 @@
 """The processes that compare answers: real ones, and stand-ins that sleep, work for ever, die, or fill the memory."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Model-labelled responses: where the answer stands in them, and whether it is right."""
 
-from __future__ import annotations
-
 import csv
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The answer checker in Chinese, Japanese, Korean and Thai. The verdicts are model-labelled."""
 
-from __future__ import annotations
-
 import pytest
 
 from minrl.trainer.rewards.answers import Expects, ExtractionRule, Reference

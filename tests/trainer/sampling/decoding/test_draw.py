@@ -1,7 +1,5 @@
 """A token from its probabilities and one number."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

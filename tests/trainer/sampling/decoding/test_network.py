@@ -1,7 +1,5 @@
 """The decoder's arithmetic against transformers' own modules, for every kind of model that it takes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

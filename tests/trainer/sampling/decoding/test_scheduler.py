@@ -1,7 +1,5 @@
 """When responses begin, how many go through the network together, and how far back each looks: what decoding costs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain
 

@@ -1,4 +1,4 @@
-"""An environment of verifiers 0.4 with a user who speaks first, a stateful tool and a stop. `fault` spoils it."""
+"""An environment of verifiers 0.5 with a user who speaks first, a stateful tool and a stop. `fault` spoils it."""
 
 import os
 

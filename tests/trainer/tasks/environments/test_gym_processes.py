@@ -1,7 +1,5 @@
 """Making and scoring in processes of their own: what is hostile, what never ends, what is too little, what is kept."""
 
-from __future__ import annotations
-
 import ast
 import json
 import math

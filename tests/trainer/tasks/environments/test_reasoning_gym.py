@@ -1,7 +1,5 @@
 """The task of reasoning-gym with the real package: three datasets whose answers are worked out by hand."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

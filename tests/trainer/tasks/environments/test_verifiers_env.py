@@ -1,7 +1,5 @@
 """An environment as a task: the same problems everywhere, scores from other processes, a line for what is wrong."""
 
-from __future__ import annotations
-
 import importlib.util
 import math
 from collections.abc import Callable, Iterator
@@ -98,7 +96,7 @@ def test_replies_are_scored_in_another_process(addition: VerifiersTask) -> None:
     ]
     assert addition.verify_all([(problem, reply) for reply in replies[:5]]) == expected
     for reply, why in (
-        ("nan", "scored a reply to problem .* as nan"),
+        ("nan", "a reply to problem .* must be finite, got nan"),
         ("call", "needs the network to score: it connects to 192.0.2.1"),
         (replies[5], r"its code raised over a reply to problem .* \(TaskError: .* ValueError: .*failed_score=<number>"),
     ):

@@ -1,7 +1,5 @@
 """In this process, on `verifiers_lab`: what minrl cannot play is refused by name, what it can is scored."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import sys

@@ -1,6 +1,4 @@
-"""A package of environments as verifiers 0.4 documents them: `addition` is one, the rest is what a task cannot be."""
-
-from __future__ import annotations
+"""A package of environments as verifiers 0.5 documents them: `addition` is one, the rest is what a task cannot be."""
 
 import asyncio
 import os

@@ -1,7 +1,5 @@
 """Samples from a saved base model, to see what it has learned."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import torch

@@ -1,7 +1,5 @@
 """Muon and AdamW on the weights of a toy."""
 
-from __future__ import annotations
-
 import pytest
 import torch
 from torch.nn import Parameter

@@ -1,7 +1,5 @@
 """A given model, fine-tuned on a task before trials start from it."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import shutil

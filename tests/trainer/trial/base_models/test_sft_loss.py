@@ -1,7 +1,5 @@
 """What supervision learns from."""
 
-from __future__ import annotations
-
 import pytest
 import torch
 from transformers import PreTrainedModel

@@ -1,7 +1,5 @@
 """The two phases of a toy base: when the first one ends, and what is left of its skill after the second."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

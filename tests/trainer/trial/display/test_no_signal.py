@@ -1,7 +1,5 @@
 """The warning that rewards give no signal: when it comes, which cause it names, and that it is shown once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from io import StringIO

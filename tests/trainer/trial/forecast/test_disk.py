@@ -1,7 +1,5 @@
 """What a trial writes, by hand and compared with real files."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

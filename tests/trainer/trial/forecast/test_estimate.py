@@ -1,7 +1,5 @@
 """Estimates against what is built and measured at toy scale, and for every shipped scale without its weights."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What a dry run suggests for a trial that does not fit."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

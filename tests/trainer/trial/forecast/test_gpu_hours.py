@@ -1,7 +1,5 @@
 """What the forecast counts of the savings on a GPU, and the comparison with TRL in benchmarks/studies/work.md."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

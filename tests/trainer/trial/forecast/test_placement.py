@@ -1,7 +1,5 @@
 """How many trials run at a time on a machine that is only named."""
 
-from __future__ import annotations
-
 import pytest
 
 from minrl.trainer.config.accelerators import MachineSpec

@@ -3,8 +3,6 @@
 The settings are those of each run, as far as they are published. Sources are in the table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
