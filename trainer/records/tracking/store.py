@@ -12,7 +12,7 @@ from __future__ import annotations
 import logging
 import os
 import sqlite3
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -290,8 +290,20 @@ def get_or_create_experiment(client: MlflowClient, uri: str, archive: str | None
         client.restore_experiment(experiment.experiment_id)
         log.warning("restored the experiment %s, which was deleted in MLflow", name)
     if not archive and name != keys.EXPERIMENT and keys.TAG_EXPERIMENT not in experiment.tags:
-        client.set_experiment_tag(experiment.experiment_id, keys.TAG_EXPERIMENT, name)
+        retry_after_tag_conflict(lambda: client.set_experiment_tag(experiment.experiment_id, keys.TAG_EXPERIMENT, name))
     return str(experiment.experiment_id)
+
+
+def retry_after_tag_conflict[T](write_tag: Callable[[], T]) -> T:
+    """If two processes create the same tag at once, MLflow's database rejects one. Its second call finds the tag."""
+    from mlflow.exceptions import MlflowException
+
+    try:
+        return write_tag()
+    except MlflowException as error:
+        if error.error_code != "BAD_REQUEST":
+            raise
+        return write_tag()
 
 
 def list_used_experiments(client: MlflowClient) -> list[str]:
@@ -422,6 +434,6 @@ def _is_valid_database_url(uri: str) -> bool:
 
     try:
         sqlalchemy.make_url(uri)
-    except (ValueError, sqlalchemy.exc.ArgumentError):
+    except ValueError, sqlalchemy.exc.ArgumentError:
         return False
     return True

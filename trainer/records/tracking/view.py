@@ -23,6 +23,7 @@ from minrl.trainer.records.tracking.store import (
     check_store_reachable,
     connect_to_mlflow,
     drop_superseded_runs,
+    retry_after_tag_conflict,
     search_sweep_runs,
 )
 from minrl.trainer.records.tracking.sweep_choice import NO_ID, get_experiment_name, get_tagged_sweep_id
@@ -102,6 +103,10 @@ def save_sweep_view(client: MlflowClient, run: Run, trials: Sequence[Run], cells
     The view has the sweep's name. If another sweep's view has that name, the id is added. An older server
     has no saved views, so the page then only filters its runs.
     """
+    return retry_after_tag_conflict(lambda: _write_sweep_view(client, run, trials, cells))
+
+
+def _write_sweep_view(client: MlflowClient, run: Run, trials: Sequence[Run], cells: Sequence[str]) -> SweepPage:
     experiment, tags = str(run.info.experiment_id), run.data.tags
     logged = {trial.data.tags.get(keys.TAG_POINT, "") for trial in trials} - {""}
     cells = list(dict.fromkeys([*cells, *sorted(logged)]))

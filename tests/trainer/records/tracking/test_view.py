@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from mlflow import MlflowClient
+from mlflow.exceptions import MlflowException
+from mlflow.protos.databricks_pb2 import BAD_REQUEST
 
 from minrl.core import keys
 from minrl.trainer.records.plan import write_plan
@@ -44,6 +46,19 @@ def test_a_sweeps_page_shows_its_runs_by_variant_and_begins_with_what_is_measure
     found = MlflowClient(store_uri).search_runs(["1"], state["searchFilter"], order_by=[f"{state['orderByKey']} ASC"])
     assert [run.data.tags[keys.TAG_SEED] for run in found] == ["0", "1"]
     assert {run.data.tags[keys.TAG_POINT] for run in found} == {"grpo"}
+
+
+def test_a_sweep_starts_although_another_creates_a_view_of_its_name_at_once(store_uri, monkeypatch) -> None:
+    set_tag = MlflowClient.set_experiment_tag
+
+    def come_second(client, experiment, key, value):
+        monkeypatch.setattr(MlflowClient, "set_experiment_tag", set_tag)
+        set_tag(client, experiment, key, json.dumps({**json.loads(value), "sweepId": "b" * 32}))
+        raise MlflowException("UNIQUE constraint failed: experiment_tags.key", BAD_REQUEST)
+
+    monkeypatch.setattr(MlflowClient, "set_experiment_tag", come_second)
+    ensure_sweep_run(store_uri, "demo", {"id": "a" * 32})
+    assert (_view(store_uri)["sweepId"], _view(store_uri, "demo-aaaaaaaa")["sweepId"]) == ("b" * 32, "a" * 32)
 
 
 def test_an_older_view_is_replaced_and_kl_falls_back_to_k3(store_uri: str, ended: EndedTrial) -> None:
