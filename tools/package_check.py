@@ -80,9 +80,9 @@ import minrl.sweeps
 exposed = [name for name in {(*FOLDERS, "tools", "benchmarks", "skinny")} if find_spec(name)]
 assert not exposed, exposed
 """
-# As sitecustomize.py: hides what Windows lacks. subprocess and ctypes have their own code for Windows, and load first.
+# As sitecustomize.py: hides what Windows lacks. asyncio, ctypes and subprocess have code for Windows, and load first.
 WITHOUT_LINUX = """
-import ctypes, errno, fcntl, os, signal, subprocess, sys
+import asyncio, ctypes, errno, fcntl, os, signal, subprocess, sys
 
 def fsync(file):
     if fcntl.fcntl(file, fcntl.F_GETFL) & os.O_ACCMODE == os.O_RDONLY:  # a folder, too
