@@ -70,8 +70,8 @@ def test_local_token(tmp_path: Path) -> None:
     """
     home = tmp_path / "home"
     home.touch()  # a file, because root can write to a read-only folder
-    script = f"import sys\nsys.excepthook = lambda kind, *_: print(kind.__name__)\n{START}\nprint('started')"
-    assert last_line(script, tmp_path, HOME=str(home)) == "NotADirectoryError"
+    script = f"import sys\nsys.excepthook = lambda kind, error, _: print(repr(error))\n{START}\nprint('started')"
+    assert str(home / ".ray") in last_line(script, tmp_path, HOME=str(home))
 
 
 def test_loopback(tmp_path: Path) -> None:
@@ -191,7 +191,7 @@ def test_job_address(tmp_path: Path) -> None:
     script = (
         f"from ray.job_submission import JobSubmissionClient\nprint(JobSubmissionClient({given_address!r}).list_jobs())"
     )
-    assert last_line(script, tmp_path, RAY_ADDRESS=other_address) == "[]"
+    assert last_line(script, tmp_path, RAY_ADDRESS=other_address, RAY_AUTH_TOKEN="a" * 64) == "[]"
     assert given.requests == 0
     assert other.requests > 0
     for server in servers:
