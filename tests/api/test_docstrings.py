@@ -67,7 +67,7 @@ def test_a_docstring_describes_all_arguments_results_and_fields(name: str) -> No
         signature = inspect.signature(value)
         parameters = [parameter for parameter in signature.parameters if parameter not in ("self", "study")]
         assert list_section_entries(docstring, "Args") == parameters
-        assert ("\nReturns:\n" in docstring) == (signature.return_annotation != "None")
+        assert ("\nReturns:\n" in docstring) == (signature.return_annotation not in (None, "None"))
         if name in minrl.__all__:
             assert EXAMPLES[name]
 
