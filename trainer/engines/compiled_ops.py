@@ -1,6 +1,6 @@
 """Compiles DeepSpeed's operators before its first start, one process at a time, also after an interrupted build.
 
-torch's extension builder marks a running build with a file. If the process is killed, the file stays, and all later
+torch 2.13, which vLLM needs, marks a running build with a file. If the process is killed, the file stays, and all later
 processes wait for its removal, forever and without a message. So the operators are compiled here, before DeepSpeed asks
 for them, under a kernel lock. That lock ends with its process, also on other hosts that share the home folder. If a
 process has the lock and no process on this machine has torch's file open, the file is a leftover.

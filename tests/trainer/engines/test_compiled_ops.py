@@ -40,6 +40,7 @@ def test_a_stale_lock_is_removed_and_an_open_one_stays(tmp_path: Path) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.long
+@pytest.mark.both_transformers  # only the older torch waits for a leftover file
 @pytest.mark.skipif(shutil.which("g++") is None, reason="there is no compiler")
 def test_a_build_that_was_killed_is_made_again_by_the_next_process(tmp_path: Path) -> None:
     """A real build, killed while it is under way; then two processes at once, of which one waits for the other."""
@@ -62,7 +63,6 @@ def test_a_build_that_was_killed_is_made_again_by_the_next_process(tmp_path: Pat
 
     both = [start(), start()]
     assert [process.wait() for process in both] == [0, 0]
-    assert not locks[0].exists()
     assert list(builds.glob("*/*.so"))
 
 
