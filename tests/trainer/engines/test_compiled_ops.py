@@ -25,6 +25,11 @@ from torch.utils import cpp_extension
 from minrl.trainer.engines.compiled_ops import build_extension_under_lock
 build_extension_under_lock("small", lambda: cpp_extension.load("small", [sys.argv[1]]))
 """
+BUILDS_WITHOUT_MINRL = """
+import sys
+from torch.utils import cpp_extension
+cpp_extension.load("small", [sys.argv[1]])
+"""
 
 
 def test_a_stale_lock_is_removed_and_an_open_one_stays(tmp_path: Path) -> None:
@@ -64,6 +69,8 @@ def test_a_build_that_was_killed_is_made_again_by_the_next_process(tmp_path: Pat
     both = [start(), start()]
     assert [process.wait() for process in both] == [0, 0]
     assert list(builds.glob("*/*.so"))
+    # No lock is left that would hold up torch itself.
+    subprocess.run([sys.executable, "-c", BUILDS_WITHOUT_MINRL, str(source)], env=environment, check=True, timeout=60)
 
 
 @pytest.mark.long
