@@ -23,8 +23,8 @@ from minrl.analysis.runs.comparability import (
     check_comparable,
     find_varying_columns,
     may_have_config_mismatch,
+    resolve_settings_in_effect,
 )
-from minrl.analysis.runs.default_rewards import label_default_rewards
 from minrl.analysis.runs.frames import equals_setting_value, list_used_axis_values, mask_unused_axis
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.slices import is_axis_rule, trial_matches_settings
@@ -281,7 +281,7 @@ def check_comparable_settings(
             if not may_have_config_mismatch(find_varying_columns(pool, run_ids), allowed):
                 return []
             table = pool.cached(
-                _select_varying_columns, lambda: _select_varying_columns(label_default_rewards(pool.runs))
+                _select_varying_columns, lambda: _select_varying_columns(resolve_settings_in_effect(pool.runs))
             )
             return check_comparable(replace(pool, runs=table.loc[run_ids].reset_index()), allowed, accept)
 

@@ -24,6 +24,7 @@ from minrl.analysis.runs.setups import describe_model_and_task
 from minrl.analysis.runs.stores.history import matches_any_glob
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.trainer.config.measurement import SAMPLING_PARAMETERS
 from minrl.trainer.config.run_names import short_model_name
 from minrl.trainer.config.schema import operational_settings
 
@@ -106,6 +107,19 @@ def check_comparable(runs: Runs, allowed: Collection[str], accept: bool = False)
     return differing
 
 
+def resolve_settings_in_effect(table: pd.DataFrame) -> pd.DataFrame:
+    """The table of runs, with equal values for settings that have the same effect.
+
+    If one run sets a parameter of its evaluations, the others get the value that they inherit from training.
+    """
+    table = label_default_rewards(table)
+    for _, own, inherited in SAMPLING_PARAMETERS:
+        if own in table and inherited in table and table[own].notna().any():
+            values = table[own].astype(object).where(table[own].notna(), table[inherited])
+            table = table.assign(**{own: values})
+    return table
+
+
 def find_varying_columns(runs: Runs, run_ids: Collection[str]) -> list[str]:
     """The columns of the run table in which these runs differ. True and 1 differ, as they do in a sweep file."""
 
@@ -140,7 +154,7 @@ def may_have_config_mismatch(varying: Iterable[str], allowed: Collection[str]) -
 
 def find_config_mismatch(runs: Runs, allowed: Collection[str]) -> tuple[str, str, list[SettingDifference]] | None:
     """The names of two runs and all settings in which they differ, except `allowed` ones. None if all runs agree."""
-    table = label_default_rewards(runs.runs)
+    table = resolve_settings_in_effect(runs.runs)
     patterns = _list_free_patterns(allowed)
     columns = [
         name for name in table.columns if name not in NON_CONFIG_COLUMNS and not matches_any_glob(name, patterns)
@@ -195,9 +209,8 @@ def select_known_differences(unequal: list[SettingDifference]) -> list[SettingDi
 
 def format_settings_table(settings: pd.DataFrame) -> pd.DataFrame:
     """The settings as text, written as in a sweep file, so that values with the same meaning are equal."""
-    columns = [
-        format_setting_column(name, values) for name, values in read_columns(label_default_rewards(settings)).items()
-    ]
+    in_effect = read_columns(resolve_settings_in_effect(settings))
+    columns = [format_setting_column(name, values) for name, values in in_effect.items()]
     cells = np.array(columns, dtype=object).reshape(len(columns), len(settings)).T
     return pd.DataFrame(cells, settings.index, settings.columns, dtype=object)
 
