@@ -2,7 +2,7 @@
 
 import os
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -89,11 +89,13 @@ class ProjectEdits:
         self._setups: dict[str, dict[str, str]] = {}
         self._versions: dict[tuple[str, bytes | None], str | None] = {}
 
-    def accepts_edits(self, folder: Path, trial: PlannedTrial) -> bool:
+    def accepts_edits(self, folder: Path, trial: PlannedTrial, relatives: Collection[str] | None) -> bool:
         """Whether the trial in this folder stands for `trial`, although its inputs have other bytes now.
 
         This holds if its origin shows the edits, and the user accepts them or has done so before. For a custom trainer,
         it also holds if only comments were edited.
+
+        relatives: an earlier acceptance counts only if it has kept a trial with one of these ids. None for all.
         """
         config, is_custom_trainer = trial.config, trial.config.program.command is not None
         may_accept = bool(self._accept) and folder.name in self._planned
@@ -114,7 +116,8 @@ class ProjectEdits:
         started = TrialOrigin("", Origin(origin.files, origin.setup))
         if not self._list_differing(started, present, ()):
             return is_custom_trainer and not is_sampled
-        unequal = self._list_differing(started, present, self._earlier_edits)
+        earlier = [edit for edit in self._earlier_edits if relatives is None or set(edit.kept) & set(relatives)]
+        unequal = self._list_differing(started, present, earlier)
         return all(may_accept and self._is_accepted_now(name) for name in unequal)
 
     def review(self, trials: Sequence[PlannedTrial], kept: Sequence[KeptTrial], compares_libraries: bool) -> EditReview:
@@ -130,9 +133,8 @@ class ProjectEdits:
         known = [*earlier, *(edit for edit in without_effect if not self._is_accepted_now(edit.name))]
         differing = self._find_differing(kept, present, known)
         names = sorted({name for names in differing.values() for name in names if self._is_accepted_now(name)})
-        origins = [*(entry.origin for entry in kept), *present]
         edits = [*earlier, *without_effect]
-        edits += [AcceptedEdit(name, _list_versions(name, origins)) for name in names]
+        edits += [edit for name in names for edit in _accept_versions(name, kept, present)]
         remaining = {folder: tuple(name for name in found if name not in names) for folder, found in differing.items()}
         return EditReview(list(dict.fromkeys(edits)), names, {key: found for key, found in remaining.items() if found})
 
@@ -309,6 +311,20 @@ def _list_files_of_commands(trial: PlannedTrial) -> list[Path]:
     program = trial.config.program
     commands = (program.command, program.resume, program.evaluate)
     return [path for text in commands for path in list_command_files(trial.config, trial.identity.variant, text)]
+
+
+def _accept_versions(name: str, kept: Sequence[KeptTrial], present: Sequence[Origin]) -> list[AcceptedEdit]:
+    """One edit from each version that trials have used, so that none says anything about other trials' versions."""
+    is_present = any(name in origin.histories for origin in present)
+    targets = present if is_present else [*present, *(entry.origin for entry in kept)]
+    ids_by_versions = defaultdict(list)
+    target_versions = _list_versions(name, targets)
+    for entry in kept:
+        versions = tuple(sorted({*target_versions, *_list_versions(name, [entry.origin])}))
+        ids_by_versions[versions].append(entry.trial.identity.trial_id)
+    return [
+        AcceptedEdit(name, versions, kept=tuple(ids)) for versions, ids in ids_by_versions.items() if len(versions) > 1
+    ]
 
 
 def _list_versions(name: str, origins: Sequence[Origin]) -> tuple[str, ...]:

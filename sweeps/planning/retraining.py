@@ -4,12 +4,14 @@ Each such trial gets a new id that no other sweep or archive has, and the former
 retrainings, so a former trial never comes back.
 """
 
+from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
 from minrl.sweeps.planning.history import RETRAININGS_KEY, StoredTrial, SweepHistory
 from minrl.sweeps.planning.ledger import TrialRow
+from minrl.sweeps.planning.sameness import read_stored_recipe
 from minrl.sweeps.planning.trials import PlannedTrial, Replacement, with_id
 from minrl.trainer.records.content_hashes import hash_json
 from minrl.trainer.records.plan import get_sweep_id
@@ -27,6 +29,26 @@ def list_resumed_retraining(chosen: Sequence[TrialRow], history: SweepHistory, i
     return members if is_worker or not all(row.is_trained for row in members) else []
 
 
+def add_retired_relatives(
+    same: Sequence[Sequence[StoredTrial]], stored: Sequence[StoredTrial], seeds: Collection[int] | None
+) -> list[list[StoredTrial]]:
+    """Adds to each list the retired trials of the same variant, code and data, with one of `seeds` or with any.
+
+    The user distrusts these, too. Without this, a value that returns to an axis would bring them back.
+    """
+    retired = defaultdict(list)
+    for trial in stored:
+        if not trial.is_planned and (seeds is None or trial.identity.seed in seeds):
+            retired[_name_variant_and_inputs(trial)].append(trial)
+    return [
+        [*found, *(other for trial in found for other in retired[_name_variant_and_inputs(trial)])] for found in same
+    ]
+
+
+def _name_variant_and_inputs(trial: StoredTrial) -> tuple[str, frozenset[str]]:
+    return trial.identity.variant, frozenset(read_stored_recipe(trial).inputs.values())
+
+
 def replace_trials(
     trials: Sequence[PlannedTrial],
     same: Sequence[Sequence[StoredTrial]],
@@ -36,7 +58,7 @@ def replace_trials(
 ) -> list[PlannedTrial]:
     """Gives new ids to the chosen trials. Workers that do this at the same time get the same ids.
 
-    same: for each trial, the stored ones that are the same. None of them comes back.
+    same: for each trial, the stored ones that it replaces. None of them comes back.
     """
     number = len(history.retrainings) + (0 if joins_last else 1)
     replaced = []

@@ -5,7 +5,8 @@ it, `matching` chooses among the same trials by their steps, and rejects those t
 """
 
 import ast
-from collections.abc import Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -20,9 +21,12 @@ from minrl.sweeps.planning.edits import ProjectEdits
 from minrl.sweeps.planning.history import StoredTrial
 from minrl.sweeps.planning.submissions import load_code
 from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.schema import custom_function_names
+from minrl.trainer.custom_code.loading import list_reward_and_tool_names
 from minrl.trainer.custom_code.task_loading import modules_named_in_task_params
 from minrl.trainer.custom_code.trial_hashes import list_tool_docstrings
-from minrl.trainer.custom_code.unused_functions import differs_only_in_unused_functions
+from minrl.trainer.custom_code.unused_functions import differs_only_in_unused_functions, list_names_in_settings
 from minrl.trainer.records.file_changes import FileChanges, read_watched_files
 from minrl.trainer.records.input_hashes import MODULE_PREFIX, TOOLS_INPUT, is_output
 from minrl.trainer.records.origin import read_origin
@@ -30,12 +34,19 @@ from minrl.trainer.records.recipes import Recipe, diff_inputs, diff_settings, re
 
 
 class TrialComparer:
-    """Compares planned trials with those in one sweep's folder. project: the folder of the sweep file."""
+    """Compares planned trials with those in one sweep's folder.
 
-    def __init__(self, sweep_dir: Path, project: Path, edits: ProjectEdits) -> None:
+    project: the folder of the sweep file. stored: all trials of the sweep.
+    """
+
+    def __init__(self, sweep_dir: Path, project: Path, edits: ProjectEdits, stored: Iterable[StoredTrial] = ()) -> None:
         self._sweep_dir, self._project, self._edits = sweep_dir, project, edits
         self._file_changes = FileChanges(sweep_dir)
         self._same_code: dict[tuple[str, str], bool] = {}
+        self._planned_ids: dict[tuple[str, ...], set[str]] = defaultdict(set)
+        for trial in stored:
+            if trial.is_planned:
+                self._planned_ids[_name_method(trial.identity.variant, trial.config)].add(trial.identity.trial_id)
 
     def find_differences(self, stored: StoredTrial, trial: PlannedTrial) -> list[str]:
         """The settings and inputs because of which `stored` is not `trial`. Empty if it is.
@@ -53,9 +64,20 @@ class TrialComparer:
         changed = [label for label in changed if not _was_kept_with(label, stored, trial)]
         if any(label.startswith(MODULE_PREFIX) for label in changed) and self._calls_same_code(stored, trial):
             changed = [label for label in changed if not label.startswith(MODULE_PREFIX)]
-        if changed and self._edits.accepts_edits(stored.folder, trial):
+        if changed and self._edits.accepts_edits(stored.folder, trial, self._find_relatives(stored, trial)):
             return []
         return changed
+
+    def _find_relatives(self, stored: StoredTrial, trial: PlannedTrial) -> set[str] | None:
+        """The ids of the trials whose accepted edits also hold for `stored`: its own, and those of its variant.
+
+        So an edit that was accepted for one variant brings back no trial of another, which it may have corrected.
+        None if a submission has already kept the trial with these inputs.
+        """
+        if stored.submitted_inputs == trial.inputs:
+            return None
+        methods = (_name_method(variant, trial.config) for variant in (stored.identity.variant, trial.identity.variant))
+        return {stored.identity.trial_id}.union(*(self._planned_ids[method] for method in methods))
 
     def _list_changed_inputs(self, stored: StoredTrial, recipe: Recipe, trial: PlannedTrial) -> list[str]:
         """Those whose content is not the one that the trial began with, except for its outputs."""
@@ -81,7 +103,7 @@ class TrialComparer:
                     str(file): read_source(file) for file in list_code_files(trial.config, trial.identity.variant)
                 }
                 is_chosen_elsewhere = modules_named_in_task_params(trial.config.task)  # by another package
-            names = " ".join(map(str, trial.recipe.settings.values()))
+            names = list_names_in_settings(trial.recipe.settings)
             self._same_code[key] = not is_chosen_elsewhere and differs_only_in_unused_functions(
                 submitted, present, names
             )
@@ -120,6 +142,12 @@ def list_reuse_obstacles(recipe: Recipe, trial: PlannedTrial) -> list[str]:
     if changed := diff_inputs(recipe, trial.recipe):
         return [f"another version of {label}" for label in changed]
     return [f"no record of {label}" for label, digest in trial.inputs.items() if digest not in recipe.inputs.values()]
+
+
+def _name_method(variant: str, config: TrialConfig) -> tuple[str, ...]:
+    """A variant with its custom functions, which an axis may vary."""
+    graders = (name for _, name in list_reward_and_tool_names(config.task))
+    return variant, *custom_function_names(config).values(), *graders
 
 
 def _format_masked(value: object, key: str) -> str:

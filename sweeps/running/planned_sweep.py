@@ -21,7 +21,7 @@ from minrl.sweeps.planning.matching import (
     pin_recorded_base_models,
     reject_old_training,
 )
-from minrl.sweeps.planning.retraining import RETRAIN, list_resumed_retraining, replace_trials
+from minrl.sweeps.planning.retraining import RETRAIN, add_retired_relatives, list_resumed_retraining, replace_trials
 from minrl.sweeps.planning.sameness import TrialComparer
 from minrl.sweeps.planning.trials import PlannedTrial, build_plan_entries, with_id
 from minrl.sweeps.storage.other_sweeps import find_finished_elsewhere
@@ -116,11 +116,11 @@ def match_sweep(
     stored = read_stored_trials(history)
     if choices.resumes is None:  # otherwise the submission has the ids
         edits = ProjectEdits(history, spec.folder, choices.accept_edits)
-        same = find_same_trials(trials, stored, TrialComparer(history.sweep_dir, spec.folder, edits))
+        same = find_same_trials(trials, stored, TrialComparer(history.sweep_dir, spec.folder, edits, stored))
         used_ids = history.replaced_ids | {trial.identity.trial_id for trial in stored}
         sweep = replace(sweep, trials=adopt_stored_trials(trials, same, history.sweep_dir, used_ids))
         if choices.retrain is not None:
-            sweep = _retrain_chosen_trials(sweep, same, is_worker)
+            sweep = _retrain_chosen_trials(sweep, same, stored, is_worker)
     sweep = _reuse_finished_trials(sweep, stored)
     selected = [
         trial for trial in sweep.trials if choices.selection.includes(trial.identity.variant, trial.identity.seed)
@@ -148,7 +148,9 @@ def attach_evaluations(sweep: PlannedSweep, has_storage: bool, missing: list[str
     return replace(sweep, trials=trials, evaluations=evaluations)
 
 
-def _retrain_chosen_trials(sweep: PlannedSweep, same: Sequence[Sequence[StoredTrial]], is_worker: bool) -> PlannedSweep:
+def _retrain_chosen_trials(
+    sweep: PlannedSweep, same: Sequence[Sequence[StoredTrial]], stored: Sequence[StoredTrial], is_worker: bool
+) -> PlannedSweep:
     """An unfinished retraining only resumes, unless the user has edited a file that its trials use."""
     retrain = sweep.choices.retrain
     chosen = [row for row in sweep.rows if retrain is not None and retrain.includes(row.variant, row.seed)]
@@ -157,7 +159,8 @@ def _retrain_chosen_trials(sweep: PlannedSweep, same: Sequence[Sequence[StoredTr
     if resumed and not joins_workers and _has_edited_files(sweep, resumed):
         resumed = []
     chosen_ids = {row.trial_id for row in chosen} - {row.trial_id for row in resumed}
-    return replace(sweep, trials=replace_trials(sweep.trials, same, chosen_ids, sweep.history, bool(resumed)))
+    former = add_retired_relatives(same, stored, retrain.seeds if retrain else None)
+    return replace(sweep, trials=replace_trials(sweep.trials, former, chosen_ids, sweep.history, bool(resumed)))
 
 
 def _has_edited_files(sweep: PlannedSweep, rows: Sequence[TrialRow]) -> bool:

@@ -15,11 +15,13 @@ class AcceptedEdit(NamedTuple):
     """Versions of a file, or of a part of the setup, that give the same results.
 
     trials: the ids of the only trials for which minrl has found this to hold. Empty if the user has said so.
+    kept: the ids of the trials with these versions that the user kept by saying so.
     """
 
     name: str
     versions: tuple[str, ...]
     trials: tuple[str, ...] = ()
+    kept: tuple[str, ...] = ()
 
 
 class TrialOrigin(NamedTuple):
@@ -42,7 +44,10 @@ class OriginDifferences(NamedTuple):
 
 def read_accepted_edits(plan: Mapping[str, Any] | None) -> list[AcceptedEdit]:
     entries = (plan or {}).get(ACCEPTED_EDITS_KEY, ())
-    return [AcceptedEdit(entry["name"], tuple(entry["versions"]), tuple(entry["trials"])) for entry in entries]
+    return [
+        AcceptedEdit(entry["name"], tuple(entry["versions"]), tuple(entry["trials"]), tuple(entry.get("kept", ())))
+        for entry in entries
+    ]
 
 
 def find_origin_differences(trials: Collection[TrialOrigin], edits: Iterable[AcceptedEdit]) -> OriginDifferences:

@@ -73,7 +73,7 @@ def test_harmless_edits_cause_no_line_and_no_training(project):
 @both_trainers
 def test_an_accepted_edit_keeps_the_trials_and_is_in_the_history(project):
     project.write(UNUSED, 1)
-    project.append(project.main, "NEXT_IDEA = 1\n")
+    project.append(project.main, "NEXT_IDEA = abs(1)\n")
     assert "train again: 2 trials" in project.submit("--dry-run")
     assert "plots.py" in project.submit("--accept-edit", project.main, "--accept-edit", "plots.py", codes=(2,))
     assert "another version" not in project.submit("--accept-edit", project.main, "--accept-edit", "src")
