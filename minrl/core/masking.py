@@ -1,40 +1,38 @@
-"""Masks keys, tokens, passwords and logins in everything that leaves the runs folder."""
+"""Masks keys, tokens, passwords and logins in everything that leaves the runs folder.
+
+A certain secret becomes `MASK`. The mask of a guessed one ends with its private hash, so different values stay
+different wherever masked settings are compared or named. `minrl.core.secret_names` tells the two apart.
+"""
 
 import ast
-import hashlib
 import json
 import re
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from functools import lru_cache
 from typing import Any, cast
 from urllib.parse import quote, quote_plus, unquote, unquote_plus
 
+from minrl.core.private_hash import hash_privately
+from minrl.core.secret_names import NO_SECRET, Suspicion, is_secret, looks_like_key, rate_name
+
 MASK = "MASKED"  # a plain word in YAML, in overrides, in the shell and in Markdown
 _MIN_KNOWN_LENGTH = 3  # a shorter secret would match any text
+_MAX_PLAIN_LENGTH = 256  # a longer value in a text is masked without a look, so that no text is scanned many times
+_HASHED_MASK = re.compile(rf"{MASK}-[0-9a-f]{{4,}}")
 
-# These two match the words of a name, joined by "_". A name such as api_key_file only says where a secret is.
-_CERTAIN_NAME = re.compile(
-    r"(?:^|_)(?:[a-z]*(?:password|passwd|passphrase|secret)|pwd|credential|auth|authorization|bearer|cookie"
-    r"|(?:api|access|auth|secret|private|bearer|refresh|license|hf|hub|wandb|openai|anthropic|github)_?(?:key|token))"
-    r"s?(?:_\d+)?$"
+_LOGIN = re.compile(
+    r"(?<=://)(?<!abfs://)(?<!abfss://)(?<!wasb://)(?<!wasbs://)(?!git@)"  # a container of Azure, and git's user
+    r"(?:[^\s/?#'\"<>]+|[^\s/?#:'\"<>\[]+:(?!\d+[/?#])[^\s'\"<>]{1,256})(?=@)"
 )
-_POSSIBLE_NAME = re.compile(r"(?:key|token)s?(?:_|$)|(?:^|_)(?:password|secret|pass|pw|sig|signature)(?:_|$)")
-_ORDINARY_NAME = re.compile(
-    r"(?:^|_)(?:answer|question|prompt|response|input|output|label|text|column|metric|reward|score|sort|group|cache"
-    r"|fn|eos|bos|pad|unk|sep|mask|stop|start|end|special|per|max|min|num)_(?:key|token)s?(?:_|$)"
-    r"|_(?:file|path|dir|env|var|name|id|ids|column|field|mode|type)$"
+_LOGIN_SCHEME = re.compile(r"\b(?:https?|wss?|s?ftp|postgres|mysql|redis|mongodb|amqp|smtp|socks)[\w+]{0,16}://$")
+_KEY_BY_FORM = re.compile(
+    r"(?<![\w-])(?:(?:sk|glpat|xox[abps])-[\w-]{20,}|(?:hf|gsk|gh[oprsu])_[A-Za-z\d]{30,}|github_pat_\w{30,}"
+    r"|AKIA[A-Z\d]{16}|AIza[\w-]{35}|eyJ[\w-]{10,}\.[\w-]{10,}\.[\w-]{10,})"
+    r"|(?<=\bBearer )[\w.~+/=-]{16,}"
+    r"|(?:(?<=hooks\.slack\.com/)|(?<=/api/webhooks/)|(?<=webhook\.office\.com/)|(?<=api\.telegram\.org/bot))[\w/@:-]+"
+    r"|(?:(?<=\s-u )|(?<=\s--user ))[A-Za-z][\w.@-]*:[\w!#%*+.@^~-]+"
+    r"|(?<=PRIVATE KEY-----)(?:\s|\\n)*+[A-Za-z\d+/][A-Za-z\d+/=\s\\]+"
 )
-_WORD = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|\d+")
-# Switches, small numbers, placeholders, variables of the shell, and masks.
-_NO_SECRET = re.compile(
-    r"(?i:|null|none|true|false)|-?\d{1,4}(?:\.\d+)?|\{[\w.]+\}|\$[A-Z_][A-Z\d_]*|\$[{(].*|MASKED.*"
-)
-_KEY_LIKE = re.compile(r"[\w+/.:~@!#$%^&*-]{8,}=*", re.ASCII)
-_WORDS_OR_NUMBER = re.compile(r"(?:[A-Za-z][a-z]{0,15}\d{0,2}(?:[_./@]|$)|\d{1,3}(?:[_./@]|$))+|[\d.]+(?:e-?\d+)?")
-
-_LOGIN = re.compile(r"(?<=://)(?:[^\s/?#'\"<>]+|[^\s/?#:'\"<>\[]+:(?!\d+[/?#])[^\s'\"<>]+)(?=@)")
-_KEY_BY_FORM = re.compile(r"(?<![\w-])(?:sk-[\w-]{20,}|(?:hf|gh[pos])_[A-Za-z\d]{30,})|(?<=\bBearer )[\w.~+/=-]{16,}")
 # The beginning of ``--name value``, ``name=value`` and ``name: value``.
 _ASSIGNMENT = re.compile(
     r"(?<![\w.-])(?:--(?P<option>[\w.-]+)[ \t]+(?:\\\n\s*)?(?!-)"
@@ -43,12 +41,13 @@ _ASSIGNMENT = re.compile(
 _VALUE = re.compile(
     r"(?P<quote>\\?[\"'])(?P<quoted>(?:\\.|[^\\\n])*?)(?P=quote)"
     r"|(?P<plain>(?:(?:Bearer|Basic|Token) )?(?:\$?\{[\w.]+\}|[^\s\"'\[{](?:(?![,&;][\w.-]+[=:])[^\s\"'])*?"
-    r"(?=[,;)\]}]*(?:[\s\"']|\\[\"']|$)|[,&;][\w.-]+[=:])))"
+    r"(?=[,;)\]}]{0,8}(?:[\s\"']|\\[\"']|$)|[,&;][\w.-]+[=:])))"
 )
-_COLLECTION = re.compile(r"\[[^\[\]\n]*\]|\{[^{}\n]*:[^{}\n]*\}")
+_COLLECTION = re.compile(r"\[[^\[\]\n]*\]|\{[^{}\n:]*:[^{}\n]*\}")
+_PLAIN_KEY = re.compile(r"(?:(?:Bearer|Basic|Token) )?[\w+/=.:~@!#%^*-]+")  # nothing else of a command can hide in it
 _ITEM = re.compile(r"(?<![^\s\[{,:\"'])[^\s\[\]{},:\"']+(?![^\s\]},\"']|[\"']?\s*:)")
 
-_Replace = Callable[[str], str]
+_Replace = Callable[[str, bool], str]  # gets a secret, and whether it certainly is one
 
 
 def mask_secrets[T](value: T, name: str = "", *, known: Collection[str] = (), only_quoted: bool = False) -> T:
@@ -59,21 +58,37 @@ def mask_secrets[T](value: T, name: str = "", *, known: Collection[str] = (), on
     only_quoted: `value` is source code, in which ``name=value`` without quotes assigns a variable.
 
     In a text, it masks the logins of addresses, and secrets in the forms ``name=value``, ``--name value`` and
-    ``name: value``. Masked settings are equal if only their secrets differ. The exception is a value below ``axes``:
-    it names a grid cell, so its mask ends with four digits of its hash.
+    ``name: value``. Masked settings are equal only if they differ in nothing but certain secrets. A value below
+    ``axes`` names a grid cell, so the mask of a certain secret has a hash there, too.
     """
     forms = sorted({form for secret in known for form in _list_encodings(secret)}, key=len, reverse=True)
     if only_quoted and isinstance(value, str):
-        return cast(T, _replace_in_text(value, lambda secret: MASK, forms, only_quoted))
-    masked: T = _replace_secrets(value, name, lambda secret: MASK, forms)
+        return cast(T, _replace_in_text(value, lambda secret, is_certain: MASK, forms, only_quoted))
+    masked: T = _replace_secrets(value, name, _format_mask, forms)
     return masked
+
+
+def mask_certain_secrets[T](value: T, name: str = "") -> T:
+    """`value` without the secrets that play no part in an identity. Guessed ones stay, so never print the result."""
+    masked: T = _replace_secrets(value, name, lambda secret, is_certain: MASK if is_certain else secret, ())
+    return masked
+
+
+def mask_digest(digest: str, source: object) -> str:
+    """A hash of `source` as it may leave the runs folder. With a secret in `source`, guesses could be tried on it."""
+    return _format_mask(digest, False) if not digest.startswith(MASK) and find_secrets(source) else digest
+
+
+def drop_mask_hashes(text: str) -> str:
+    """For names that must be the same for all users."""
+    return _HASHED_MASK.sub(MASK, text)
 
 
 def find_secrets(value: object, name: str = "") -> set[str]:
     """The texts that `mask_secrets` masks."""
     found: set[str] = set()
 
-    def collect(secret: str) -> str:
+    def collect(secret: str, is_certain: bool) -> str:
         found.update((secret, secret.rpartition(" ")[2] if secret.startswith(("Bearer ", "Basic ")) else secret))
         return MASK
 
@@ -81,44 +96,22 @@ def find_secrets(value: object, name: str = "") -> set[str]:
     return found
 
 
-def is_secret(name: str, value: object) -> bool:
-    """Whether this whole value of a setting is a secret. `name` may be dotted.
-
-    Under a name such as ``api_key`` or ``password``, any text is. Under a name such as ``judge_key`` or ``token``, it
-    must also look like a key, and not like a column's name or a model's token.
-    """
-    if isinstance(value, bool) or not isinstance(value, str | int):
-        return False
-    is_certain, is_possible = _classify_name(name)
-    if not is_possible or _NO_SECRET.fullmatch(str(value)):
-        return False
-    return is_certain or (isinstance(value, str) and _looks_like_key(value))
-
-
 def is_masked(value: object, name: str = "") -> bool:
-    """Whether a setting has a mask in the place of a secret. The word elsewhere, as in a prompt, do not count."""
-    stand_in = "Masked0secret0"
-    restored = json.loads(json.dumps(value, default=str).replace(MASK, stand_in))
-    return any(secret.startswith(stand_in) for secret in find_secrets(restored, name))
+    """Whether a setting has a mask in the place of a secret. The word elsewhere, as in a prompt, does not count."""
+    text, stand_in = json.dumps(value, default=str), "Masked0secret0"
+    restored = json.loads(text.replace(MASK, stand_in))
+    return bool(_HASHED_MASK.search(text)) or any(
+        secret.startswith(stand_in) for secret in find_secrets(restored, name)
+    )
 
 
-@lru_cache(4096)
-def _classify_name(name: str) -> tuple[bool, bool]:
-    """Whether the name certainly belongs to a secret, and whether it may."""
-    parts = ["_".join(_WORD.findall(part)).lower() for part in name.split(".")]
-    if _ORDINARY_NAME.search(parts[-1]) and not _CERTAIN_NAME.search(parts[-1]):
-        return False, False
-    is_certain = any(map(_CERTAIN_NAME.search, parts))
-    return is_certain, is_certain or any(_POSSIBLE_NAME.search(part) for part in parts[-2:])
-
-
-def _looks_like_key(text: str) -> bool:
-    return bool(_KEY_LIKE.fullmatch(text)) and not _WORDS_OR_NUMBER.fullmatch(text) and "://" not in text
+def _format_mask(secret: str, is_certain: bool) -> str:
+    return MASK if is_certain else f"{MASK}-{hash_privately(secret)}"
 
 
 def _replace_secrets(value: Any, name: str, replace: _Replace, known: Collection[str]) -> Any:
     if name == "axes":
-        return _replace_secrets(value, "", lambda secret: f"{replace(secret)}-{_hash_briefly(secret)}", known)
+        return _replace_secrets(value, "", lambda secret, is_certain: replace(secret, False), known)
     if isinstance(value, Mapping):
         if name in ("variants", "settings.inputs"):  # in a plan, their keys are labels and no names of settings
             return {label: _replace_secrets(item, "", replace, known) for label, item in value.items()}
@@ -142,7 +135,8 @@ def _replace_secrets(value: Any, name: str, replace: _Replace, known: Collection
                     replaced = _replace_secrets(content, name, replace, known)
                     return value if replaced == content else write(replaced)
     if is_secret(name, value):
-        return replace(str(value))
+        replaced = replace(str(value), rate_name(name) is Suspicion.certain)
+        return value if replaced == str(value) else replaced
     return _replace_in_text(value, replace, known) if isinstance(value, str) else value
 
 
@@ -152,39 +146,47 @@ def _join_names(parent: str, key: object) -> str:
     return "axes" if key == "axes" else f"{parent}.{key}".removeprefix(".")
 
 
-def _hash_briefly(secret: str) -> str:
-    return hashlib.sha256(secret.encode(errors="replace")).hexdigest()[:4]
-
-
 def _replace_in_text(text: str, replace: _Replace, known: Collection[str], only_quoted: bool = False) -> str:
     def replace_match(match: re.Match[str]) -> str:
-        return match[0] if _NO_SECRET.fullmatch(match[0].rpartition(":")[2]) else replace(match[0])
+        if NO_SECRET.fullmatch(match[0].rpartition(":")[2]):
+            return match[0]
+        return replace(match[0], match.re is _LOGIN and _has_password(match))
 
-    if "://" in text:
+    if "://" in text and "@" in text:
         text = _LOGIN.sub(replace_match, text)
     for secret in known:
         text = text.replace(secret, MASK)
     pieces, end = [], 0
     for assignment in _ASSIGNMENT.finditer(text):
         if assignment.start() >= end:
-            for start, stop in _locate_assigned_secrets(text, assignment):
+            name = assignment["option"] or assignment["name"]
+            for start, stop in _locate_assigned_secrets(text, name, assignment):
                 if not only_quoted or text[start - 1] in "\"'":
-                    pieces += [text[end:start], replace(text[start:stop])]
+                    is_certain = rate_name(name) is Suspicion.certain and bool(_PLAIN_KEY.fullmatch(text, start, stop))
+                    pieces += [text[end:start], replace(text[start:stop], is_certain)]
                     end = stop
     return _KEY_BY_FORM.sub(replace_match, "".join([*pieces, text[end:]]))
 
 
-def _locate_assigned_secrets(text: str, assignment: re.Match[str]) -> list[tuple[int, int]]:
+def _has_password(login: re.Match[str]) -> bool:
+    """Whether it is ``user:password`` for a server. Other addresses, as of images, use the same signs for versions."""
+    scheme = _LOGIN_SCHEME.search(login.string, max(0, login.start() - 32), login.start())
+    return scheme is not None and ":" in login[0] and "/" not in login[0]
+
+
+def _locate_assigned_secrets(text: str, name: str, assignment: re.Match[str]) -> list[tuple[int, int]]:
     """The spans of the secrets that an assignment in `text` gives to its name."""
-    name = assignment["option"] or assignment["name"]
-    if not _classify_name(name)[1]:
+    if rate_name(name) is Suspicion.none:
         return []
     if collection := _COLLECTION.match(text, assignment.end()):
         return [item.span() for item in _ITEM.finditer(text, *collection.span()) if is_secret(name, item[0])]
-    value = _VALUE.match(text, assignment.end())
-    if value is None or not is_secret(name, value[group := "quoted" if value["quote"] else "plain"]):
+    if (value := _VALUE.match(text, assignment.end())) is None:
         return []
-    if assignment["colon"] and not assignment["quote"] and not _looks_like_key(value[group].rpartition(" ")[2]):
+    if len(value["plain"] or "") > _MAX_PLAIN_LENGTH:
+        return [value.span("plain")]
+    if not is_secret(name, value[group := "quoted" if value["quote"] else "plain"]):
+        return []
+    if assignment["colon"] and not assignment["quote"] and not looks_like_key(value[group].rpartition(" ")[2]):
         before = text[text.rfind("\n", 0, assignment.start()) + 1 : assignment.start()].rstrip()
         if name.istitle() or before[-1:] not in "{,-\"'":  # a sentence, as in "Guess the secret: it is a fruit"
             return []

@@ -171,6 +171,7 @@ def load_submitted_trials(record: SubmissionRecord, sweep_dir: Path, folder: Pat
             origin=submitted.origin,
             evaluations=tuple(evaluations[evaluation] for evaluation in entry.get(EVALUATIONS, ())),
             inputs=read_planned_inputs(record.plan, name, record),
+            submitted_directory=name,
         )
         trials.append(trial)
     return trials

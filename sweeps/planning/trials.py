@@ -17,7 +17,7 @@ from minrl.core.code_copy import CodeCopy, read_from_copy
 from minrl.core.errors import ConfigError, MissingError, did_you_mean
 from minrl.core.files import RUNS_FORMAT_VERSION
 from minrl.core.keys import EVALUATIONS
-from minrl.core.masking import MASK, is_masked, mask_secrets
+from minrl.core.masking import MASK, find_secrets, is_masked, mask_secrets
 from minrl.core.values import format_scalar
 from minrl.sweeps.file.command import format_command_setting
 from minrl.sweeps.file.overrides import format_override as format_override
@@ -68,6 +68,7 @@ class PlannedTrial:
     kept_from: the number of the submission whose code it stays on, although the files have changed.
     origin: a folder in the sweep's folder that has this trial under another name. The trial starts as a copy of it.
     evaluations: the named ones that it gets after its training.
+    submitted_directory: the folder that its submission has named. Later releases may name it differently.
     replacement: set in the submission that decides to train it again (`sweeps.planning.retraining`).
     """
 
@@ -82,6 +83,7 @@ class PlannedTrial:
     inputs: Mapping[str, str] = field(default_factory=dict, kw_only=True)
     rules: SettingRules = field(default=SettingRules(), kw_only=True, repr=False)
     evaluations: tuple[NamedEvaluation, ...] = field(default=(), kw_only=True)
+    submitted_directory: str = field(default="", kw_only=True, compare=False)
     replacement: Replacement | None = field(default=None, compare=False)
 
     @cached_property
@@ -91,11 +93,11 @@ class PlannedTrial:
     @property
     def directory(self) -> str:
         """The name of the trial's folder in the sweep's folder."""
-        return self.identity.folder
+        return self.submitted_directory or self.identity.folder
 
 
 def with_id(trial: PlannedTrial, trial_id: str) -> PlannedTrial:
-    return replace(trial, identity=replace(trial.identity, trial_id=trial_id))
+    return replace(trial, identity=replace(trial.identity, trial_id=trial_id), submitted_directory="")
 
 
 def with_recipe(trial: PlannedTrial, recipe: Recipe) -> PlannedTrial:
@@ -187,8 +189,11 @@ def _reject_equal_trials(spec: SweepSpec, trials: Iterable[PlannedTrial]) -> Non
     for trial in trials:
         first = seen.setdefault(trial.identity.trial_id, trial)
         if first is not trial:
-            differs_in_spelling = first.config.program.values != trial.config.program.values
-            advice = "write their numbers in quotes" if differs_in_spelling else "change what it overrides"
+            advice = "change what it overrides"
+            if find_secrets(flatten_config(first.config)) != find_secrets(flatten_config(trial.config)):
+                advice = "change more than a secret such as api_key"
+            elif first.config.program.values != trial.config.program.values:
+                advice = "write their numbers in quotes"
             raise ConfigError(
                 f"{spec.source}: {first.identity.run_name} and {trial.identity.run_name} are the same trial "
                 f"(equal configurations): remove one, or {advice}"

@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from minrl.core.masking import find_secrets, is_masked, is_secret, mask_secrets
+from minrl.core.masking import drop_mask_hashes, find_secrets, is_masked, mask_secrets
+from minrl.core.secret_names import is_secret
 from minrl.trainer.config.schema import default_settings
 
 KEY = "inv3nted-Aq7Lm2Xr9Tb4"
@@ -33,7 +34,7 @@ def test_any_text_is_a_secret_under_a_certain_name(name: str) -> None:
         assert not is_secret(name, value)
 
 
-@pytest.mark.parametrize("name", ["key", "token", "judge_key", "task.params.myToken", "keys.judge", "api_key_judge"])
+@pytest.mark.parametrize("name", ["key", "token", "judge_key", "task.params.myToken", "keys.judge"])
 def test_under_a_doubtful_name_only_a_text_like_a_key_is_a_secret(name: str) -> None:
     assert is_secret(name, KEY)
     assert is_secret(name, "0123456789abcdef")
@@ -73,7 +74,8 @@ def test_no_default_is_masked() -> None:
 )
 def test_secrets_in_a_text_are_masked_and_the_rest_stays(template: str) -> None:
     text = template.replace("%s", KEY)
-    assert mask_secrets(text) == template.replace("%s", "MASKED") == mask_secrets(mask_secrets(text))
+    assert drop_mask_hashes(mask_secrets(text)) == template.replace("%s", "MASKED")
+    assert mask_secrets(text) == mask_secrets(mask_secrets(text))
     assert find_secrets(text) == {KEY}
     assert is_masked(mask_secrets(text))
     assert not is_masked(text)
@@ -95,12 +97,12 @@ def test_ordinary_texts_stay(text: str) -> None:
 
 @pytest.mark.parametrize("login", ["me:pw", "token", "me:p@ss", "me:p/s?s#", ":pw"])
 def test_the_login_of_any_address_is_masked(login: str) -> None:
-    assert mask_secrets({"url": f"redis://{login}@db.example:6379/0"}) == {"url": "redis://MASKED@db.example:6379/0"}
+    assert drop_mask_hashes(mask_secrets(f"redis://{login}@db.example:6379/0")) == "redis://MASKED@db.example:6379/0"
 
 
 def test_nested_values_are_masked_also_after_flattening() -> None:
     def build(key: str) -> dict[str, object]:
-        return {"judges": [{"model": "a", "auth": {"value": key}}], "argv": ["--api-key", key, "--n", "2"], "n": 2}
+        return {"judges": [{"model": "a", "api_keys": {"value": key}}], "argv": ["--api-key", key, "--n", "2"], "n": 2}
 
     assert mask_secrets(build(KEY)) == build("MASKED")
     assert mask_secrets(json.dumps(build(KEY))) == json.dumps(build("MASKED"))

@@ -141,7 +141,10 @@ def test_a_sweep_from_a_masked_archive_asks_for_the_value_and_then_reuses_its_tr
     reuse = ("sweep", "week.yaml", "--allow-command", "--dry-run", "--runs-dir", "new", "--reuse", "out/week.zip")
     _write_project(tmp_path, mask_secrets(sweep))
     assert "replace MASKED with your own value" in _run(tmp_path, *reuse, code=2)
-    (tmp_path / "week.yaml").write_text((tmp_path / "week.yaml").read_text().replace(MASK, "Zq9another7"))
+    text = re.sub(rf"{MASK}[\w-]*", "Zq9another7", (tmp_path / "week.yaml").read_text())
+    (tmp_path / "week.yaml").write_text(text)
+    assert "0 to run" not in _run(tmp_path, *reuse)
+    _write_project(tmp_path, {**sweep, "variants": {"low": {"level": 20, "api_key": "Zq9another7", "url": "u"}}})
     assert "0 to run" in _run(tmp_path, *reuse)
 
 

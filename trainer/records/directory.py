@@ -38,7 +38,7 @@ import yaml
 from minrl.core import keys
 from minrl.core.errors import DamagedError, make_damaged_error
 from minrl.core.files import CHECKSUM_KEY, format_checksummed_json, read_bytes, read_checksummed_json, write_atomically
-from minrl.core.masking import find_secrets, mask_secrets
+from minrl.core.masking import drop_mask_hashes, find_secrets, mask_secrets
 from minrl.core.values import format_axis_values
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import config_from_dict, config_to_dict, flatten_config
@@ -127,7 +127,8 @@ class TrialIdentity:
     @property
     def folder(self) -> str:
         """The name of the trial's folder. The id at its end tells trials apart whose names become equal here."""
-        return f"{_NOT_IN_A_FOLDER_NAME.sub('_', self.run_name)[:MAX_NAME_LENGTH]}-{self.trial_id[:8]}"
+        name = _NOT_IN_A_FOLDER_NAME.sub("_", drop_mask_hashes(self.run_name))
+        return f"{name[:MAX_NAME_LENGTH]}-{self.trial_id[:8]}"
 
 
 @dataclass(frozen=True)

@@ -10,8 +10,9 @@ from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from minrl.core.masking import mask_secrets
+from minrl.core.masking import mask_certain_secrets, mask_secrets
 from minrl.core.package import stored_name
+from minrl.core.secret_names import Suspicion, rate_name
 from minrl.core.values import format_scalar, is_lossless_to_format
 from minrl.trainer.config import ProgramConfig, TrialConfig
 from minrl.trainer.config.choices import Dtype, Schedule
@@ -30,8 +31,7 @@ from minrl.trainer.records.input_hashes import INPUTS_KEY, MODULE_PREFIX, hash_t
 
 MODEL_INPUT = "model.path"  # the label of a model's folder among the inputs
 TRUNK_SEPARATOR = ": "  # between a setting that names a trunk, and a setting of that trunk
-_GAME_SECRET = re.compile(r"(secret|password|passphrase)s?$", re.IGNORECASE)
-_PLAIN_WORDS = re.compile(r"[^\W\d_]{1,15}( [^\W\d_]{1,15})*|\d{1,9}")
+_PLAIN_TEXT = re.compile(r"\w{0,19}")  # no assignment, no address, and too short for a key of a known form
 _FUNCTION_SETTINGS = ("task.reward", "task.correct_by", "task.tools", "task.environment")
 _masked_sections: dict[str, Mapping[str, Any]] = {}  # by their name and content
 
@@ -62,7 +62,7 @@ class Recipe:
 
     @cached_property
     def settings(self) -> dict[str, Any]:
-        """The effective values by dotted name, with those of the trunks. Secrets are masked."""
+        """The effective values by dotted name, with those of the trunks. Only certain secrets are masked."""
         return _list_effective_settings(self.config)
 
 
@@ -92,7 +92,8 @@ def read_recipe(config: TrialConfig, environment: Mapping[str, Any]) -> Recipe:
 def diff_settings(stored: Recipe, planned: Recipe) -> dict[str, tuple[Any, Any]]:
     """The settings in which the two differ, with both values. Harmless ones do not count.
 
-    A parameter that is not set has its default. Two paths are equal if they name the same content.
+    A parameter that is not set has its default. Two paths are equal if they name the same content. An archive has
+    only the mask of a guessed secret, whose hash shows whether it is the planned value.
     """
     old, new = {**planned.rules.defaults, **stored.settings}, {**planned.rules.defaults, **planned.settings}
     return {
@@ -101,6 +102,7 @@ def diff_settings(stored: Recipe, planned: Recipe) -> dict[str, tuple[Any, Any]]
         if old.get(key, ...) != new.get(key, ...)
         and not _is_harmless(key, planned)
         and _normalize(key, old.get(key, ...), stored, planned) != _normalize(key, new.get(key, ...), planned, planned)
+        and old.get(key, ...) != mask_secrets(new.get(key, ...), key)
     }
 
 
@@ -116,18 +118,29 @@ def is_same_recipe(stored: Recipe, planned: Recipe) -> bool:
 
 
 def hash_recipe(recipe: Recipe) -> str:
-    """16 hex digits that differ between different recipes. Harmless settings do not count."""
+    """16 hex digits that differ between different recipes. Harmless settings do not count.
+
+    Trial ids are public, so a guessed secret counts by its private hash.
+    """
     settings = {**recipe.rules.defaults, **recipe.settings}
     named = {
-        key: _normalize(key, value, recipe, recipe) for key, value in settings.items() if not _is_harmless(key, recipe)
+        key: mask_setting(key, _normalize(key, value, recipe, recipe))
+        for key, value in settings.items()
+        if not _is_harmless(key, recipe)
     }
     return hash_json([named, sorted(recipe.inputs.values())])
+
+
+def mask_setting(key: str, value: Any) -> Any:
+    """`mask_secrets`, but quick for the many settings that cannot have a secret."""
+    is_plain = isinstance(value, int | float | None) or (isinstance(value, str) and _PLAIN_TEXT.fullmatch(value))
+    return value if is_plain and rate_name(key) is Suspicion.none else mask_secrets(value, key)
 
 
 def sketch_settings(content: Mapping[str, Any]) -> frozenset[tuple[str, Any]]:
     """A few of the settings in `config_to_dict`, to rule out most trials quickly. Equal recipes have equal sketches."""
     if command := content.get("program", {}).get("command"):
-        return frozenset({("command", mask_secrets(command))})
+        return frozenset({("command", mask_certain_secrets(command))})
     return frozenset(
         (f"{section}.{name}", value)
         for section in ("algorithm", "optim", "rollout")
@@ -204,19 +217,11 @@ def _flatten_masked(content: Mapping[str, Any]) -> dict[str, Any]:
     for name, section in content.items():
         key = repr((name, section))
         if key not in _masked_sections:
-            _masked_sections[key] = _flatten_masked_section({name: section})
+            _masked_sections[key] = {
+                ".".join(map(str, path)): value for path, value in iter_leaves(mask_certain_secrets({name: section}))
+            }
         settings |= _masked_sections[key]
     return settings
-
-
-def _flatten_masked_section(content: Mapping[str, Any]) -> dict[str, Any]:
-    """A plain word that is called a secret or a password stays, because it may be what a game asks for."""
-    words = {
-        path: value
-        for path, value in iter_leaves(content)
-        if _GAME_SECRET.search(str(path[-1])) and _PLAIN_WORDS.fullmatch(str(value))
-    }
-    return {".".join(map(str, path)): words.get(path, value) for path, value in iter_leaves(mask_secrets(content))}
 
 
 def _list_harmless_settings(config: TrialConfig) -> set[str]:

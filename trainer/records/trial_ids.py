@@ -23,7 +23,7 @@ from minrl.trainer.custom_code.trial_hashes import (
 )
 from minrl.trainer.records.content_hashes import hash_json, hash_path_contents, pretrained_model_hash
 from minrl.trainer.records.input_hashes import list_data_paths
-from minrl.trainer.records.recipes import Recipe, build_recipe, hash_recipe, replace_paths_by_hashes
+from minrl.trainer.records.recipes import Recipe, build_recipe, hash_recipe, mask_setting, replace_paths_by_hashes
 from minrl.trainer.records.result_versions import RESULTS_VERSION, SFT_VERSION, toy_training_version
 
 TRIAL_ONLY_SETTINGS = ("lora_rank", "lora_alpha", "lora_merge", "others")  # of the model; no base model depends on them
@@ -31,7 +31,7 @@ TRIAL_ONLY_SETTINGS = ("lora_rank", "lora_alpha", "lora_merge", "others")  # of 
 
 def name_trial(recipe: Recipe) -> str:
     """16 hex digits. Trials that differ only in harmless settings, such as their length, get different names, too."""
-    harmless = {key: value for key, value in recipe.settings.items() if key in recipe.rules.harmless}
+    harmless = {key: mask_setting(key, value) for key, value in recipe.settings.items() if key in recipe.rules.harmless}
     return hash_json([hash_recipe(recipe), harmless, RESULTS_VERSION])
 
 

@@ -83,11 +83,15 @@ def test_a_new_key_changes_nothing():
     ("name", "first", "second", "is_same"),
     [
         ("secret", "apple", "pear", False),
-        ("secret", "a81f-3c9d-77b2", "90ce-5d21-aa04", True),
+        ("secret", "a81f-3c9d-77b2", "90ce-5d21-aa04", False),
+        ("password", "hunter2", "hunter3", False),
+        ("token_mask", "high-entropy", "low-entropy", False),
+        ("judge_token", "Wintersonne24", "Wintersonne25", False),
+        ("db_pass", "hunter2", "hunter3", True),
         ("api_key", "a", "b", True),
     ],
 )
-def test_the_secret_of_a_game_is_a_setting(name, first, second, is_same):
+def test_only_a_certain_secret_does_not_count(name, first, second, is_same):
     shared, key = "algorithm.step=my_ideas:step", f"algorithm.step_params.{name}"
     assert is_same_recipe(stored(shared, f"{key}={first}"), recipe(shared, f"{key}={second}")) is is_same
 
