@@ -11,10 +11,10 @@ import tempfile
 from pathlib import Path
 from statistics import median
 
+from minrl.sweeps.other_trainers.command_origin import CommandOrigin
 from minrl.trainer.config import ProgramConfig, TrialConfig
 from minrl.trainer.records.directory import ORIGIN_FILE, TrialIdentity, TrialRecord
 from minrl.trainer.records.origin import read_origin
-from minrl.trainer.records.origin_recorder import record_command_origin
 
 REPEATS = 5
 
@@ -32,7 +32,7 @@ def measure_record(repository: Path, copies: int, folder: Path) -> tuple[int, fl
     seconds = []
     for _ in range(REPEATS):
         started_at = sum(os.times()[:4])
-        with record_command_origin(record, config, step=0, named=()):
+        with CommandOrigin(config, record, "true", step=0):
             pass
         seconds.append(sum(os.times()[:4]) - started_at)
     origin = read_origin(record.path)

@@ -28,7 +28,8 @@ def check_same_origin(runs: ComparedRuns) -> tuple[list[Condition], list[Compari
         return [], []
 
     def compare(members: Iterable[str]) -> OriginDifferences:
-        return find_origin_differences([origins.by_run[run] for run in members if run in origins.by_run], origins.edits)
+        trials = [origins.by_run[run] for run in members if run in origins.by_run]
+        return find_origin_differences(trials, origins.edits, origins.written)
 
     found = compare(run_ids)
     unequal, changed = ([name for name in names if name not in origins.outputs] for names in found[:2])

@@ -10,7 +10,13 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import ORIGIN
 from minrl.trainer.records.file_changes import MIN_RUNS
 from minrl.trainer.records.origin import Origin
-from minrl.trainer.records.origin_differences import AcceptedEdit, TrialOrigin, read_accepted_edits
+from minrl.trainer.records.origin_differences import (
+    AcceptedEdit,
+    TrialOrigin,
+    WrittenVersions,
+    collect_written_versions,
+    read_accepted_edits,
+)
 
 
 @dataclass(frozen=True)
@@ -21,6 +27,7 @@ class RunOrigins:
     lost: frozenset[str]
     edits: Sequence[AcceptedEdit]
     outputs: frozenset[str]
+    written: WrittenVersions
 
 
 def read_run_origins(pool: Runs) -> RunOrigins:
@@ -39,6 +46,7 @@ def _collect_origins(pool: Runs) -> RunOrigins:
         frozenset(run for run, _, digest in rows if digest is not None and digest not in origins),
         [edit for source in sources for edit in read_accepted_edits(source.plan)],
         frozenset[str]().union(*(source.outputs for source in sources)),
+        collect_written_versions(origins.values()),
     )
 
 

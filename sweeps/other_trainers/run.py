@@ -6,18 +6,18 @@ import signal
 import socket
 import time
 from collections.abc import Callable, Generator
-from contextlib import AbstractContextManager, suppress
+from contextlib import suppress
 from pathlib import Path
 
 from minrl.core.errors import ConfigError, RankDiedError
 from minrl.core.signals import STOP_SIGNALS
+from minrl.sweeps.other_trainers.command_origin import CommandOrigin
 from minrl.sweeps.other_trainers.logs import MetricsByStep, TrainerLogReader, merge_resumed_metrics
 from minrl.sweeps.other_trainers.named_files import NamedFiles, StandInError
 from minrl.sweeps.other_trainers.process import RunningCommand, start_trial_command, wait_for_previous_attempt
 from minrl.sweeps.other_trainers.results import record_evaluation_results
 from minrl.sweeps.planning.command_files import (
     describe_command_inputs,
-    list_command_files,
     record_input_files,
 )
 from minrl.sweeps.planning.commands import OUTPUT_DIR, format_training_command, hash_evaluate_command
@@ -36,7 +36,6 @@ from minrl.trainer.records.directory import (
     TrialStatus,
 )
 from minrl.trainer.records.environment import collect_environment
-from minrl.trainer.records.origin_recorder import record_command_origin
 from minrl.trainer.records.owner import lock_trial_dir, run_heartbeat
 from minrl.trainer.records.reevaluation import delete_final_evaluation, keep_final_evaluation, read_final_eval_settings
 from minrl.trainer.records.repair import repair_trial_record
@@ -262,13 +261,17 @@ class _TrainerAttempt:
                 if starts_anew:
                     record_input_files(self._record, self._config)
                 files.check_changes()
+                step = 0 if starts_anew else max(1, self._metrics_writer.step)
                 with (
-                    self._record_origin(text, starts_anew),
-                    start_trial_command(self._config, self._variant, path, text, files.stand_ins) as command,
+                    CommandOrigin(self._config, self._record, text, step) as origin,
+                    start_trial_command(
+                        self._config, self._variant, path, text, files.stand_ins, origin.report
+                    ) as command,
                 ):
+                    origin.skip_folder(command.temporary_folder)
                     log.info("runs in %s: %s", self._program.folder, command.text)
                     try:
-                        return (yield from self._monitor_command(command, files))
+                        return (yield from self._monitor_command(command, files, origin))
                     except GeneratorExit:
                         command.stop(self._program.grace)
                         raise
@@ -277,25 +280,20 @@ class _TrainerAttempt:
                 _abandon_attempt(path, "the trial has run with an edited file")
             raise
 
-    def _record_origin(self, text: str | None, starts_anew: bool) -> AbstractContextManager[None]:
-        named = list_command_files(self._config, self._variant, text)
-        for_training = list_command_files(self._config, self._variant, self._program.command)
-        renewed = set(named) - set(for_training) if text == self._program.evaluate else set()
-        step = 0 if starts_anew else max(1, self._metrics_writer.step)
-        return record_command_origin(self._record, self._config, step, named, renewed)
-
     def _monitor_command(
-        self, command: RunningCommand, files: NamedFiles
+        self, command: RunningCommand, files: NamedFiles, origin: CommandOrigin
     ) -> Generator[TrialStatus, None, EarlyStop | int]:
         next_read_at = 0.0
         started_at = time.monotonic()
         self._last_output = 0, started_at
         while (code := command.wait(POLL_S)) is None:
             is_new = False
+            origin.read_report()
             if (read_start := time.monotonic()) >= next_read_at:
                 had_trained = self._has_trained and self._reads_logs
                 is_new = self._record_new_logs(include_last=False)
                 files.check_changes(had_trained)
+                origin.save()
                 next_read_at = time.monotonic() + max(READ_EVERY_S, 20 * (time.monotonic() - read_start))
             end = self._early_stop or find_early_stop({}, self._config.trainer, self._record.path)
             if (error := self._find_timeout_error(started_at, is_new)) or end:

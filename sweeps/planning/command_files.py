@@ -52,6 +52,15 @@ def list_command_files(config: TrialConfig, variant: str, command: str | None) -
     return list(find_named_files(replace(config, program=replace(config.program, command=command)), variant).values())
 
 
+def list_command_paths(config: TrialConfig, variant: str, command: str | None) -> list[Path]:
+    """The files, folders and programs that one of the trial's commands names."""
+    paths = list_possible_files(replace(config, program=replace(config.program, command=command)), variant)
+    expanded = (
+        Path(os.path.expanduser(name)) if name.startswith("~") else path for name, path in paths.items() if name
+    )
+    return [path for path in expanded if os.path.exists(path)]
+
+
 def find_files_of_all_commands(config: TrialConfig, variant: str) -> dict[str, Path]:
     """`find_named_files` of the commands that train, resume and evaluate."""
     program = config.program

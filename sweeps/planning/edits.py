@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -21,22 +21,25 @@ from minrl.trainer.custom_code.dependencies import list_parameter_files
 from minrl.trainer.custom_code.file_versions import MAX_READ_BYTES, read_file_version, read_file_versions
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.records.added_functions import has_only_gained_functions
-from minrl.trainer.records.origin import Origin, read_origin, start_histories
+from minrl.trainer.records.origin import ABSENT, Origin, read_origin, start_histories
 from minrl.trainer.records.origin_differences import (
-    ABSENT,
     ACCEPTED_EDITS_KEY,
     AcceptedEdit,
     TrialOrigin,
+    WrittenVersions,
+    collect_written_versions,
     find_origin_differences,
     read_accepted_edits,
 )
 from minrl.trainer.records.origin_recorder import LIBRARIES, describe_project, describe_setup_versions, find_trial_root
+from minrl.trainer.records.packages import SiteFolder, read_package_versions
 from minrl.trainer.records.project_files import (
     ProjectFile,
     locate_project_file,
     name_project_file,
     read_project_files,
 )
+from minrl.trainer.records.used_files import read_path_version
 
 ACCEPT_EDIT = "--accept-edit"
 
@@ -86,6 +89,7 @@ class ProjectEdits:
         self._planned = {entry["directory"] for entry in (history.plan or {}).get("trials", ())}
         self._earlier_edits = read_accepted_edits(history.plan)
         self._root: Path | None = None
+        self._get_site = cache(SiteFolder)
         self._setups: dict[str, dict[str, str]] = {}
         self._versions: dict[tuple[str, bytes | None], str | None] = {}
 
@@ -126,7 +130,8 @@ class ProjectEdits:
         compares_libraries: whether more trials are to run with those of this machine.
         """
         named = self._list_named_files(trials) if kept else frozenset()
-        present = [replace(self._describe_present(entry, compares_libraries), named=named) for entry in kept]
+        further = self._list_further_files(kept)
+        present = [replace(self._describe_present(entry, further, compares_libraries), named=named) for entry in kept]
         self._check_accepted_names(kept)
         without_effect = [*self._list_edits_without_effect(kept), *self._list_added_functions(kept, present)]
         earlier = [*self._earlier_edits, *dict.fromkeys(edit for entry in kept for edit in entry.inherited)]
@@ -141,11 +146,12 @@ class ProjectEdits:
     def _find_differing(
         self, kept: Sequence[KeptTrial], present: Sequence[Origin], edits: Sequence[AcceptedEdit]
     ) -> dict[str, list[str]]:
-        among_finished = find_origin_differences([entry.record for entry in kept if entry.is_finished], edits)
+        written = collect_written_versions(entry.origin for entry in kept)
+        among_finished = find_origin_differences([entry.record for entry in kept if entry.is_finished], edits, written)
         differing = {}
         for entry, now in zip(kept, present, strict=True):
             outputs = among_finished.outputs if entry.is_finished else entry.origin.possible_outputs
-            names = self._list_differing(entry.record, now, edits)
+            names = self._list_differing(entry.record, now, edits, written)
             # Trials also differ in what the present state does not show, such as the type of GPU.
             others = (name for name in among_finished.unequal if name in entry.origin.histories)
             names += [name for name in others if name not in now.histories and name not in names]
@@ -158,35 +164,52 @@ class ProjectEdits:
         return frozenset(name_project_file(path, self._find_root(trials[0].config)) for path in paths)
 
     @staticmethod
-    def _list_differing(record: TrialOrigin, present: Origin, edits: Sequence[AcceptedEdit]) -> list[str]:
-        found = find_origin_differences([record, TrialOrigin(record.trial_id, present)], edits)
+    def _list_differing(
+        record: TrialOrigin, present: Origin, edits: Sequence[AcceptedEdit], written: WrittenVersions | None = None
+    ) -> list[str]:
+        found = find_origin_differences([record, TrialOrigin(record.trial_id, present)], edits, written)
         return sorted([*found.unequal, *found.changed])
 
-    def _describe_present(self, entry: KeptTrial, compares_libraries: bool) -> Origin:
-        """The origin that the trial would get now. With minrl's trainer, it would load the same files again."""
-        trial = entry.trial
+    def _list_further_files(self, kept: Sequence[KeptTrial]) -> set[str]:
+        """The files that may be new to a trial: those that others have read, and those that the user accepts."""
+        if not kept:
+            return set()
+        root = self._find_root(kept[0].trial.config)
+        paths = [path for value in self._accept for path in (Path(value).expanduser(), root / value)]
+        accepted = (file for path in paths for file in (path, *path.rglob("*")) if file.is_file())
+        read = {name for entry in kept if not entry.origin.is_whole_project for name in entry.origin.files}
+        return read | {name_project_file(file, root) for file in accepted}
+
+    def _describe_present(self, entry: KeptTrial, further: Collection[str], compares_libraries: bool) -> Origin:
+        """The origin that the trial would get now, if it read the same files, and those of `further` that are new."""
+        trial, stored = entry.trial, entry.origin
         config, root = trial.config, self._find_root(trial.config)
-        if config.program.command is not None:
+        if stored.is_whole_project:
             with read_from_copy(trial.code):
                 origin, _ = describe_project(config, root, _list_files_of_commands(trial), self._project_files)
         else:
             if trial.identity.point not in self._setups:
                 with use_kept_code(trial):
                     self._setups[trial.identity.point] = describe_setup_versions(config, root)
-            versions = {
-                name: self._read_version(locate_project_file(name, root), trial.code) for name in entry.origin.files
-            }
+            paths = {name: locate_project_file(name, root) for name in {*stored.files, *further}}
+            versions = {name: self._read_version(paths[name], trial.code) for name in stored.files}
             # A file outside the project may be on another machine, or temporary.
             files = {name: version or ABSENT for name, version in versions.items() if version or name[0] not in "/~"}
+            new = {
+                name: self._read_version(paths[name], {}) for name in paths.keys() - files if stored.lacks_file(name)
+            }
+            files |= {name: version for name, version in new.items() if version}
             origin = Origin(start_histories(files), start_histories(self._setups[trial.identity.point]))
         setup = {name: history for name, history in origin.setup.items() if compares_libraries or name not in LIBRARIES}
-        return replace(origin, setup=setup)
+        packages = read_package_versions(stored.packages, root, self._get_site) if compares_libraries else {}
+        setup = {name: history for name, history in setup.items() if name not in stored.packages}
+        return replace(origin, setup=setup | start_histories(packages), packages=stored.packages)
 
     def _read_version(self, path: str, code: CodeCopy) -> str | None:
         key = path, code.get(path)
         if key not in self._versions:
             with read_from_copy(code):
-                self._versions[key] = read_file_version(path)
+                self._versions[key] = read_path_version(path)
         return self._versions[key]
 
     def _list_edits_without_effect(self, kept: Sequence[KeptTrial]) -> Iterator[AcceptedEdit]:
@@ -256,6 +279,8 @@ class ProjectEdits:
         if not self._accept:
             return
         names = {name for entry in kept for name in entry.origin.histories}
+        further = self._list_further_files(kept) - names
+        names |= {name for name in further if any(entry.origin.lacks_file(name) for entry in kept)}
         if any(entry.origin.is_whole_project for entry in kept):
             names |= self._project_files.keys()
         for value in self._accept:
@@ -330,7 +355,7 @@ def _accept_versions(name: str, kept: Sequence[KeptTrial], present: Sequence[Ori
 def _list_versions(name: str, origins: Sequence[Origin]) -> tuple[str, ...]:
     """All versions that the origins have."""
     versions = {version for origin in origins for _, version in origin.histories.get(name, ())}
-    if any(origin.is_whole_project and name not in origin.histories for origin in origins):
+    if any(name not in origin.histories and (origin.is_whole_project or origin.lacks_file(name)) for origin in origins):
         versions.add(ABSENT)
     versions.update(origin.changed[name] for origin in origins if name in origin.changed)
     return tuple(sorted(versions))

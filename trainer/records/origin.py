@@ -6,7 +6,8 @@
 import hashlib
 import json
 import logging
-from collections.abc import Mapping
+import os
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, fields, replace
 from functools import cached_property
 from pathlib import Path
@@ -18,6 +19,11 @@ from minrl.trainer.records.directory import ORIGIN_FILE, ORIGIN_KEY, TrialRecord
 
 History = tuple[tuple[int, str], ...]  # each version, after the number of steps that were done before it
 
+ABSENT = "absent"  # the version of a file that a project does not have
+UNKNOWN_VERSION = "unknown"
+_ENTRY_DIGITS = 8
+_LATER_FIELDS = ("lacks_git", "written", "folders", "packages")  # stored only if set, so that a record keeps its digest
+
 log = logging.getLogger(__name__)
 
 
@@ -26,14 +32,19 @@ class Origin:
     """The versions with which a trial was trained and evaluated.
 
     Attributes:
-        files: Those of the project, by their path from its root.
+        files: Those that it has read, by their path from the project's root. A name with a final slash stands for all
+            files in a large folder.
         setup: Data, models, libraries and the type of GPU.
         commits: Of the project's repository, only for readers.
-        is_whole_project: `files` has all of the project, because minrl cannot see what a custom trainer reads.
+        is_whole_project: `files` has all of the project, because minrl could not see what the trainer read.
         named: The files that a custom trainer's command names.
         possible_outputs: The files that are no scripts and not tracked by git, if the trial may have written them.
         changed: The files that were written while the trial ran, by anyone, with their version at its end.
         lacks_git: git could not list the project's files, so `files` may lack some that it tracks.
+        written: The trial's outputs, with their versions at its end. `UNKNOWN_VERSION` if it has changed an existing
+            content, as of a cache.
+        folders: `hash_entry_names` of each folder that it has listed or read from. It shows which files did not exist.
+        packages: For each installed package in `setup`, its folders site-packages. That of minrl has an empty name.
     """
 
     files: Mapping[str, History] = field(default_factory=dict)
@@ -44,10 +55,21 @@ class Origin:
     possible_outputs: frozenset[str] = frozenset()
     changed: Mapping[str, str] = field(default_factory=dict)
     lacks_git: bool = False
+    written: Mapping[str, str] = field(default_factory=dict)
+    folders: Mapping[str, str] = field(default_factory=dict)
+    packages: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     @cached_property
     def histories(self) -> dict[str, History]:
         return {**self.files, **self.setup}
+
+    def lacks_file(self, name: str) -> bool:
+        """Whether `folders` shows that this file did not exist."""
+        path = Path(name)
+        for folder, entry in zip(path.parents, reversed(path.parts), strict=False):
+            if (entries := self.folders.get(str(folder))) is not None:
+                return hash_entry_names([entry]) not in entries and name not in self.files
+        return False
 
     def rewind(self, step: int) -> Origin:
         """The record of the first steps, for a trial that repeats those after `step`."""
@@ -66,12 +88,14 @@ class Origin:
             self.possible_outputs | later.possible_outputs,
             {**self.changed, **later.changed},
             self.lacks_git or later.lacks_git,
+            {**self.written, **later.written},
+            {**later.folders, **self.folders},
+            {**self.packages, **later.packages},
         )
 
     def to_dict(self) -> dict[str, Any]:
         values = {entry.name: getattr(self, entry.name) for entry in fields(self)}
-        if not self.lacks_git:  # so that a stored record keeps its digest
-            del values["lacks_git"]
+        values = {key: value for key, value in values.items() if value or key not in _LATER_FIELDS}
         return {key: sorted(value) if isinstance(value, frozenset) else value for key, value in values.items()}
 
     @classmethod
@@ -86,10 +110,16 @@ class Origin:
                 for section in (content["files"], content["setup"])
             )
             named, outputs = frozenset(content["named"]), frozenset(content["possible_outputs"])
-            changed = {name: str(version) for name, version in content["changed"].items()}
+            changed, written, folders = (
+                {name: str(text) for name, text in section.items()}
+                for section in (content["changed"], content.get("written", {}), content.get("folders", {}))
+            )
+            packages = {name: tuple(map(str, sites)) for name, sites in content.get("packages", {}).items()}
             commits = tuple(content["commits"])
             is_whole_project, lacks_git = bool(content["is_whole_project"]), bool(content.get("lacks_git"))
-            return cls(files, setup, commits, is_whole_project, named, outputs, changed, lacks_git)
+            return cls(
+                files, setup, commits, is_whole_project, named, outputs, changed, lacks_git, written, folders, packages
+            )
         except (AttributeError, KeyError, TypeError, ValueError) as error:
             raise DamagedError(f"{ORIGIN_FILE} has an entry that is missing or invalid") from error
 
@@ -97,6 +127,11 @@ class Origin:
     def digest(self) -> str:
         """Equal records have the same, so a reader needs only one of them."""
         return hashlib.sha256(json.dumps(self.to_dict(), sort_keys=True).encode()).hexdigest()[:16]
+
+
+def hash_entry_names(names: Iterable[str]) -> str:
+    """A short hash of each name. The names themselves may be private, and a record leaves the machine."""
+    return " ".join(sorted(hashlib.sha256(os.fsencode(name)).hexdigest()[:_ENTRY_DIGITS] for name in names))
 
 
 def start_histories(versions: Mapping[str, str]) -> dict[str, History]:

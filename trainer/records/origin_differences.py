@@ -4,11 +4,12 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from minrl.trainer.records.origin import History, Origin
+from minrl.trainer.records.origin import ABSENT, UNKNOWN_VERSION, History, Origin
 
 ACCEPTED_EDITS_KEY = "accepted_edits"  # in plan.json
-ABSENT = "absent"  # the version of a file that a project does not have
 GPU_TYPE = "the type of GPU"  # a name in `Origin.setup`
+
+WrittenVersions = Mapping[str, Collection[str]]  # the versions in which trials have left each of their outputs
 
 
 class AcceptedEdit(NamedTuple):
@@ -50,15 +51,33 @@ def read_accepted_edits(plan: Mapping[str, Any] | None) -> list[AcceptedEdit]:
     ]
 
 
-def find_origin_differences(trials: Collection[TrialOrigin], edits: Iterable[AcceptedEdit]) -> OriginDifferences:
-    """Compares the trials. A file that only some have loaded is no difference: it belongs to their variant."""
+def collect_written_versions(origins: Iterable[Origin]) -> WrittenVersions:
+    versions = defaultdict(set)
+    for origin in origins:
+        for name, version in origin.written.items():
+            versions[name].add(version)
+    return dict(versions)
+
+
+def find_origin_differences(
+    trials: Collection[TrialOrigin], edits: Iterable[AcceptedEdit], written: WrittenVersions | None = None
+) -> OriginDifferences:
+    """Compares the trials. A file that all had and only some have loaded is no difference: it belongs to their variant.
+
+    written: that of the whole study, if these are only some of its trials.
+    """
     edits_by_name = defaultdict(list)
     for edit in edits:
         edits_by_name[edit.name].append(edit)
     found = OriginDifferences([], [], [], [])
     origins = list({trial.origin.digest: trial.origin for trial in trials}.values())
+    written = collect_written_versions(origins) if written is None else written
     for name in sorted(_list_varying_names(origins)):
         histories = _select_histories(name, trials)
+        if name in written:
+            if not _is_explained_by_writers(name, trials, written[name], edits_by_name[name]):
+                found.unequal.append(name)
+            continue
         if histories is None:
             found.outputs.append(name)
             continue
@@ -74,6 +93,20 @@ def find_origin_differences(trials: Collection[TrialOrigin], edits: Iterable[Acc
     return found
 
 
+def _is_explained_by_writers(
+    name: str, trials: Collection[TrialOrigin], left: Collection[str], edits: Sequence[AcceptedEdit]
+) -> bool:
+    """Whether the trials agree on a file that some trial writes. All versions that trials have `left` count as one."""
+    if UNKNOWN_VERSION in left:
+        return True
+    histories = [
+        (trial, ((0, trial.origin.written[name]),) if name in trial.origin.written else trial.origin.files[name])
+        for trial in trials
+        if name in trial.origin.written or (name in trial.origin.files and name not in trial.origin.changed)
+    ]
+    return _agree(histories, [*edits, AcceptedEdit(name, tuple(left))])
+
+
 def _list_varying_names(origins: Sequence[Origin]) -> set[str]:
     """The names that are not plainly the same in all records. In a large project, these are few."""
     counts = Counter(entry for origin in origins for entry in origin.histories.items())
@@ -84,10 +117,20 @@ def _list_varying_names(origins: Sequence[Origin]) -> set[str]:
 def _select_histories(name: str, trials: Collection[TrialOrigin]) -> list[tuple[TrialOrigin, History]] | None:
     """The histories that must agree. None for an output of the trainer."""
     present = [(trial, trial.origin.histories[name]) for trial in trials if name in trial.origin.histories]
+    if any(any(trial.origin.packages.get(name, ())) for trial in trials):
+        # A record that could not see the trainer's own environment has the version next to minrl.
+        return [entry for entry in present if name in entry[0].origin.packages or not entry[0].origin.is_whole_project]
+    is_named = any(name in trial.origin.named for trial in trials)
+    if not is_named and any(name in trial.origin.files and not trial.origin.is_whole_project for trial in trials):
+        present += [(trial, ((0, ABSENT),)) for trial in trials if trial.origin.lacks_file(name)]
     without = [trial for trial in trials if trial.origin.is_whole_project and name not in trial.origin.histories]
     # With and without git, a project's files are not listed quite alike. So a file is absent only among equal lists.
     without = [
-        trial for trial in without if any(other.origin.lacks_git == trial.origin.lacks_git for other, _ in present)
+        trial
+        for trial in without
+        if any(
+            other.origin.is_whole_project and other.origin.lacks_git == trial.origin.lacks_git for other, _ in present
+        )
     ]
     if any(name in trial.origin.possible_outputs for trial, _ in present):
         unchanged = [(trial, history) for trial, history in present if name not in trial.origin.changed]
@@ -95,7 +138,7 @@ def _select_histories(name: str, trials: Collection[TrialOrigin]) -> list[tuple[
             return None
         return unchanged if without else present  # a new file may be the unfinished output of another trial
     is_project_file = any(trial.origin.is_whole_project and name in trial.origin.files for trial, _ in present)
-    if is_project_file and not any(name in trial.origin.named for trial in trials):
+    if is_project_file and not is_named:
         return [*present, *((trial, ((0, ABSENT),)) for trial in without)]
     return present
 

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import Enum, auto
+from functools import cache
 from itertools import islice
 from pathlib import Path
 
@@ -93,9 +94,35 @@ def name_project_file(path: str | Path, root: Path) -> str:
     return str(real)
 
 
+class FileNamer:
+    """`name_project_file` that keeps links in a name, so that a link with another target is another version.
+
+    named: further paths that may be links, besides those at the top of the project.
+    """
+
+    def __init__(self, root: Path, named: Iterable[Path]) -> None:
+        self._prefixes = {os.path.realpath(os.path.expanduser("~")): "~", str(root): "."}
+        for link in (*root.glob("*"), *named):
+            target = os.path.realpath(link)
+            if link.is_symlink() and not root.is_relative_to(target) and not Path(target).is_relative_to(root):
+                self._prefixes[target] = name_project_file(link, root)
+        self._name_folder = cache(self._find_name)
+
+    def name_file(self, path: str) -> str:
+        """path: absolute and normalized."""
+        if path in self._prefixes:
+            return self._prefixes[path]
+        folder, entry = os.path.split(path)
+        return os.path.normpath(os.path.join(self._name_folder(folder), entry)) if entry else path
+
+    def _find_name(self, folder: str) -> str:
+        name = self.name_file(folder)
+        return self._prefixes.get(os.path.realpath(folder), name) if name[0] in "/~" else name
+
+
 def locate_project_file(name: str, root: Path) -> str:
     """The inverse of `name_project_file`."""
-    return os.path.join(root, os.path.expanduser(name) if name.startswith("~/") else name)
+    return os.path.join(root, os.path.expanduser(name) if name.partition("/")[0] == "~" else name)
 
 
 def read_project_files(root: Path) -> dict[str, ProjectFile]:

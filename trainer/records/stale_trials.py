@@ -10,8 +10,7 @@ from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.records.added_functions import has_only_gained_functions
 from minrl.trainer.records.content_hashes import hash_json
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.origin import read_origin
-from minrl.trainer.records.origin_differences import ABSENT
+from minrl.trainer.records.origin import ABSENT, read_origin
 from minrl.trainer.records.origin_recorder import find_trial_root
 from minrl.trainer.records.project_files import locate_project_file, name_project_file
 

@@ -35,10 +35,10 @@ def train(folder, seed):
     sys.path.append("src"){READ_INPUTS}    with open(folder + "/../used.jsonl", "w") as file:
         print(json.dumps(used), file=file)
     if os.path.exists("../edit.json"):  # the user saves a file while this trial runs
-        with open("../edit.json") as file:
+        with open("/proc/self/cwd/../edit.json") as file:
             name, text = json.load(file)
         os.remove("../edit.json")
-        with open(name, "w") as file:
+        with open("/proc/self/cwd/" + name, "w") as file:  # so that it does not count as an output of the trial
             file.write(text)
     os.makedirs("outputs", exist_ok=True)
     for name in ("last_run.json", "generated.yaml", "train.log", f"outputs/{{seed}}.json"):

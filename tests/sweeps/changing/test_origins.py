@@ -11,6 +11,7 @@ from mlflow import MlflowClient
 
 from minrl import open_study
 from minrl.core import keys
+from minrl.sweeps.other_trainers import command_origin
 from minrl.sweeps.progress.conclusion import print_sweep_summary
 from minrl.trainer.records import origin_recorder
 from minrl.trainer.records.origin import read_origin
@@ -183,20 +184,22 @@ def test_an_edit_during_the_last_trial_is_named(project):
     assert CONFIG in line
 
 
-def test_a_new_file_counts_unless_a_variant_names_it(project):
-    project.write("conf/b.yaml", 1)
-    project.write("src/plugin.py", 1)
-    project.commit()
-    project.save()
-    sweep_file = project.folder / "week.yaml"
-    sweep_file.write_text(sweep_file.read_text().replace("label: b", "label: conf/b.yaml"))
-    assert "another version of src/plugin.py\n" in project.minrl("sweep", "week.yaml", "--offline", "--allow-command")
-    assert project.list_lines() == ["a and b also differ in src/plugin.py"]
+def test_a_new_file_counts_once_a_trial_reads_it(project):
+    project.append(project.main, "import glob\nfor name in glob.glob('conf/*'):\n    open(name).close()\n")
+    project.variants = ["a"]
+    project.submit()
+    for name in ("conf/plugin.yaml", "src/analyse.py"):
+        project.write(name, 1)
+    project.variants = ["a", "b"]
+    project.submit()
+    assert project.list_lines() == ["a and b also differ in conf/plugin.yaml"]
+    assert "(a seeds 0-1) ran with another version of conf/plugin.yaml\n" in project.submit("--dry-run")
+    project.submit("--accept-edit", "conf/plugin.yaml")
+    assert project.list_lines() == []
 
-    project.variants.append("c")  # it does not name the file of b
-    project.save()
-    sweep_file.write_text(sweep_file.read_text().replace("label: b", "label: conf/b.yaml"))
-    project.minrl("sweep", "week.yaml", "--offline", "--allow-command", "--accept-edit", "src/plugin.py")
+    project.write("conf/next.yaml", 1)  # no trial has read it yet
+    project.variants.append("c")
+    project.submit("--accept-edit", "conf/next.yaml")
     assert project.list_lines() == []
 
 
@@ -209,29 +212,33 @@ def test_a_file_that_only_one_variant_writes_is_no_edit(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("is_edited", [False, True])
-def test_a_repository_that_git_cannot_read_has_the_same_origin(project, monkeypatch, is_edited):
-    project.write("results/table.csv", 0)
-    project.git("add", "results")
-    (project.folder / ".gitignore").write_text("scratch/\n")
+@pytest.mark.parametrize("is_watched", ["0", "1"])
+def test_trials_whose_reads_were_not_watched_are_compared_with_all(project, is_watched, is_edited):
+    project.environment[command_origin.WATCH_VARIABLE] = "0"
     project.variants = ["a"]
     project.submit("--retrain")
-    project.write("scratch/try.py", 1)
-    project.write(PACKAGE, int(is_edited))
-    monkeypatch.setattr("minrl.trainer.records.project_files.run_git", lambda *arguments: None)
+    assert all(read_origin(row.path).is_whole_project for row in project.rows())
+    project.write(DATA, int(is_edited))
+    project.environment[command_origin.WATCH_VARIABLE] = is_watched
     project.variants = ["a", "b"]
     assert ("another version" in project.submit()) is is_edited
-    assert project.list_lines() == [f"a and b also differ in {PACKAGE}"] * is_edited
+    assert project.list_lines() == [f"a and b also differ in {DATA}"] * is_edited
 
 
-@both_trainers
-def test_an_upgrade_and_another_gpu_are_named(project, monkeypatch):
+@pytest.mark.parametrize("project", [False], indirect=True)
+def test_an_upgrade_is_named(project, monkeypatch):
     monkeypatch.setattr(origin_recorder, "find_package_version", {"torch": "99.0"}.get)
     assert "ran with another version of torch" in project.submit()
     assert project.list_lines() == ["a and b also differ in torch"]
     project.submit("--accept-edit", "torch")
     assert project.list_lines() == []
+
+
+@both_trainers
+def test_another_gpu_is_named(project, monkeypatch):
+    recorder = command_origin if project.has_custom_trainer else origin_recorder
     for variant, gpu in (("a", "A100"), ("b", "H100")):
-        monkeypatch.setattr(origin_recorder, "_describe_gpu", lambda config, gpu=gpu: {origin_recorder.GPU_TYPE: gpu})
+        monkeypatch.setattr(recorder, "describe_gpu", lambda config, gpu=gpu: {origin_recorder.GPU_TYPE: gpu})
         project.submit("--retrain", "--variants", variant)
     assert project.list_lines() == ["a and b also differ in the type of GPU"]
     assert project.find_origin_failure(project.compare()[0]) is None
