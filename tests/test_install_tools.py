@@ -2,6 +2,7 @@
 
 import ast
 import os
+import shutil
 import subprocess
 import sys
 import zipfile
@@ -183,6 +184,23 @@ def test_flash_attn_is_installed_only_after_its_test(tmp_path, monkeypatch, sour
     monkeypatch.setattr(install_flash_attn, "install_wheel", lambda wheel: installed.append(wheel) or 0)
     assert (install_flash_attn.main(str(wheel)) == 0) == works
     assert bool(installed) == works
+
+
+@pytest.mark.long
+def test_flash_attn_is_built_with_the_standard_that_pytorch_needs(tmp_path, monkeypatch):
+    """Its setup.py writes its compiler flags to the module that the test imports."""
+    source = tmp_path / "flash_attn-2.8"
+    source.mkdir()
+    (source / "setup.py").write_text(
+        "import pathlib, setuptools\n"
+        "pathlib.Path('flash_attn.py').write_text('FLAGS = ' + repr(['-O3', '-std=c++17']))\n"
+        "setuptools.setup(name='flash-attn', version='2.8', py_modules=['flash_attn'])\n"
+    )
+    archive = shutil.make_archive(source, "gztar", tmp_path, source.name)
+    kernel_test = "import flash_attn; assert flash_attn.FLAGS == ['-O3', '-std=c++20']"
+    monkeypatch.setattr(install_flash_attn, "KERNEL_TEST", kernel_test)
+    wheel = install_flash_attn.build_tested_wheel(archive, tmp_path / "build", {**os.environ, "PIP_NO_INDEX": "1"})
+    assert wheel.name == "flash_attn-2.8-py3-none-any.whl"
 
 
 def test_the_kernel_test_rejects_a_wrong_attention():

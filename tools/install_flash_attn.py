@@ -5,6 +5,7 @@ python -m tools.install_flash_attn REQUIREMENT_OR_WHEEL
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -69,6 +70,14 @@ def choose_build_variables() -> dict[str, str]:
     return {"MAX_JOBS": str(jobs), "FLASH_ATTN_CUDA_ARCHS": f"{generation}0", **os.environ, "PATH": path}
 
 
+def unpack_corrected_source(archive: Path, folder: Path) -> Path:
+    """Returns the project's folder. Its setup.py asks for C++17, but PyTorch's headers need C++20."""
+    shutil.unpack_archive(archive, folder)
+    [setup] = folder.glob("*/setup.py")
+    setup.write_bytes(setup.read_bytes().replace(b"-std=c++17", b"-std=c++20"))
+    return setup.parent
+
+
 def build_tested_wheel(requirement: str, folder: Path, variables: Mapping[str, str]) -> Path:
     """Writes only to `folder`. Raises `MachineError` if a step fails."""
 
@@ -78,9 +87,15 @@ def build_tested_wheel(requirement: str, folder: Path, variables: Mapping[str, s
             raise MachineError(f"{name} flash-attn failed: see the output above")
 
     # pip's cache may have a wheel that was built for another PyTorch.
-    run_step(
-        "building", *PIP, "wheel", "--no-deps", "--no-build-isolation", "--no-cache-dir", "-w", folder, requirement
-    )
+    options = ("--no-deps", "--no-build-isolation", "--no-cache-dir")
+    run_step("downloading", *PIP, "download", *options, "--dest", folder / "download", requirement)
+    downloads = list(folder.glob("download/*"))
+    if len(downloads) != 1:
+        raise MachineError(f"FLASH_ATTN_SPEC must name a release, an archive or a wheel, and not {requirement!r}")
+    [package] = downloads
+    if package.suffix != ".whl":
+        package = unpack_corrected_source(package, folder / "source")
+    run_step("building", *PIP, "wheel", "--verbose", *options, "--wheel-dir", folder, package)
     [wheel] = folder.glob("*.whl")
     run_step("unpacking", *PIP, "install", "--quiet", "--no-deps", "--target", folder / "copy", wheel)
     run_step("testing", sys.executable, "-c", KERNEL_TEST, PYTHONPATH=str(folder / "copy"))
