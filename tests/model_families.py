@@ -64,7 +64,7 @@ class Family:
 
     unused: tensors in the published files that transformers does not load.
     vllm: whether vLLM's CPU build samples it. Otherwise the dry run must reject `rollout=vllm`.
-    packs: whether flash-attn may get packed sequences.
+    packs: whether PyTorch's kernel for packed sequences suits it.
     """
 
     title: str

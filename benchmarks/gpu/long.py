@@ -8,16 +8,8 @@ comparison there are responses of exactly 2,048 tokens, where nothing is padded,
 performance. Finally, minrl's sampler is measured with these lengths.
 """
 
-import inspect
 import random
-from itertools import pairwise
 from statistics import median
-from typing import Any
-
-import torch
-from torch import Tensor
-from torch.nn.functional import scaled_dot_product_attention
-from transformers import AttentionInterface
 
 from benchmarks.gpu.card import (
     JsonResultWriter,
@@ -37,53 +29,12 @@ from benchmarks.gpu.rig import (
     make_random_groups,
 )
 from minrl.trainer.models.tree_attention import TREE_ATTENTION
+from minrl.trainer.models.varlen_attention import VARLEN_ATTENTION
 from minrl.trainer.rollout import Group
 
-VARLEN, PADDED = "varlen", "sdpa"
-ATTENTION_LABELS = {VARLEN: "packed, varlen", TREE_ATTENTION: "shared, in rows", PADDED: "padded"}
+PADDED = "sdpa"
+ATTENTION_LABELS = {VARLEN_ATTENTION: "packed, varlen", TREE_ATTENTION: "shared, in rows", PADDED: "padded"}
 RESPONSES, MAX_LENGTH, PROMPT_LENGTH, ROUNDS = 16, 2048, 128, 2
-
-
-def varlen_attention_forward(
-    module: torch.nn.Module,
-    query: Tensor,
-    key: Tensor,
-    value: Tensor,
-    attention_mask: Tensor | None,
-    *,
-    scaling: float,
-    cu_seq_lens_q: Tensor,
-    max_length_q: int,
-    **ignored: object,
-) -> tuple[Tensor, None]:
-    """Causal attention within boundaries, with the interface of flash-attn's wrapper: [1, H, N, d] to [1, N, H, d]."""
-    if query.device.type != "cuda":  # torch has no kernel for this device, so compute one sequence at a time
-        boundaries = cu_seq_lens_q.tolist()
-        parts = [
-            scaled_dot_product_attention(
-                query[:, :, a:b], key[:, :, a:b], value[:, :, a:b], is_causal=True, scale=scaling, enable_gqa=True
-            )
-            for a, b in pairwise(boundaries)
-        ]
-        return torch.cat(parts, dim=2).transpose(1, 2), None
-    # Imported here, because torch has it only since 2.10.
-    from torch.nn.attention.varlen import varlen_attn
-
-    supported = inspect.signature(varlen_attn).parameters
-    if "enable_gqa" not in supported:  # before torch 2.12
-        key, value = (tensor.repeat_interleave(query.shape[1] // tensor.shape[1], 1) for tensor in (key, value))
-    options: dict[str, Any] = {
-        **({"enable_gqa": True} if "enable_gqa" in supported else {}),
-        **({"window_size": (-1, 0)} if "window_size" in supported else {"is_causal": True}),
-        **({"scale": scaling} if "scale" in supported else {}),
-    }
-    q, k, v = (tensor[0].transpose(0, 1).to(torch.bfloat16).contiguous() for tensor in (query, key, value))
-    cu_seqlens = cu_seq_lens_q.to(torch.int32)
-    output: Any = varlen_attn(q, k, v, cu_seqlens, cu_seqlens, max_length_q, max_length_q, **options)
-    return output[None].to(query.dtype), None
-
-
-AttentionInterface.register(VARLEN, varlen_attention_forward)
 
 
 def draw_response_lengths(count: int, max_length: int) -> list[int]:
@@ -108,7 +59,8 @@ def main() -> None:
     shape, count, max_length, prompt = (
         (TINY, 4, 12, 3) if args.tiny else (QWEN_1_5B, RESPONSES, MAX_LENGTH, PROMPT_LENGTH)
     )
-    rig = build_benchmark_trainer(shape, device, max_length, recompute=True, attention=VARLEN)
+    rig = build_benchmark_trainer(shape, device, max_length, recompute=True, attention=PADDED)
+    attentions = list(ATTENTION_LABELS) if device == "cuda" else [TREE_ATTENTION, PADDED]  # varlen has no CPU kernel
     matmul_flops, published = measure_matmul_flops(device), find_published_flops(device)
     results.add("large matrix product", matmul_flops / 1e12, "TFLOP/s")
     workloads = {
@@ -117,11 +69,11 @@ def main() -> None:
     }
     for name, response_lengths in workloads.items():
         groups, seconds = make_random_groups(response_lengths, prompt, vocabulary, 4), {}
-        for attention, side in ATTENTION_LABELS.items():
+        for attention in attentions:
             for model in filter(None, (rig.engine.policy, rig.engine.reference)):
                 model.set_attn_implementation(attention)
             seconds[attention], peak = measure_update(rig, groups, device, 1 if args.tiny else ROUNDS)
-            label = f"update, {name}, {side}"
+            label = f"update, {name}, {ATTENTION_LABELS[attention]}"
             results.add(label, seconds[attention], "s")
             achieved_flops = count_update_flops(rig.shape, groups) / seconds[attention]
             results.add(f"{label}, of the matrix product", achieved_flops / matmul_flops)
@@ -129,8 +81,9 @@ def main() -> None:
                 results.add(f"{label}, of the published peak", achieved_flops / published)
             if peak is not None:
                 results.add(f"{label}, peak memory", peak, "GiB")
-        results.add(f"{name}: padded / packed", seconds[PADDED] / seconds[VARLEN])
-        results.add(f"{name}: shared / packed", seconds[TREE_ATTENTION] / seconds[VARLEN])
+        if VARLEN_ATTENTION in seconds:
+            results.add(f"{name}: padded / packed", seconds[PADDED] / seconds[VARLEN_ATTENTION])
+            results.add(f"{name}: shared / packed", seconds[TREE_ATTENTION] / seconds[VARLEN_ATTENTION])
     sampling_s, sampled = time_call(lambda: rig.sample(count // 4, 0), device)
     tokens = sum(len(rollout.response_ids) for group in sampled for rollout in group.rollouts)
     results.add(f"sampling {count} responses of {max_length} tokens", tokens / sampling_s, "tokens/s")

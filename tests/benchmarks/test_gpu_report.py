@@ -16,13 +16,15 @@ import torch
 
 from benchmarks.gpu import repeats, report, sharing
 from benchmarks.gpu.card import find_published_flops
-from benchmarks.gpu.long import PADDED, VARLEN, draw_response_lengths
+from benchmarks.gpu.long import PADDED, draw_response_lengths
 from benchmarks.gpu.marked import list_gpu_test_files
 from benchmarks.gpu.rig import GRPO, TINY, build_benchmark_trainer, make_random_groups, make_single_mini_batch
 from benchmarks.gpu.sharing import TRIALS_PER_GPU, trial_gpu_resources
 from benchmarks.parts import PartOutcome, classify_part_outcome
 from minrl.core import keys
 from minrl.trainer.config.accelerators import ACCELERATORS
+from minrl.trainer.models.varlen_attention import VARLEN_ATTENTION
+from tests.flash_kernel_on_cpu import flash_kernel_on_cpu
 from tests.in_process import run_minrl
 from tests.sweeps.without_ray import train_here
 
@@ -62,7 +64,7 @@ def in_process(monkeypatch: pytest.MonkeyPatch, run_module: RunModule, capsys: p
 def test_the_parts_run_and_keep_what_they_measure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     outcomes, page = run(tmp_path, monkeypatch, *LIGHT)
     assert {name: each["state"] for name, each in outcomes.items()} == dict.fromkeys(LIGHT, "ended"), outcomes
-    for told in ("| skipped |", "| update, of the matrix product |", "| mixed lengths: padded / packed |"):
+    for told in ("| skipped |", "| update, of the matrix product |", "| update, mixed lengths, padded |"):
         assert told in page
     assert "as it is: the same weights to the bit | yes" in page
 
@@ -129,10 +131,11 @@ def test_unpacked_wheels_can_be_imported(tmp_path: Path) -> None:
 def test_packed_and_padded_updates_are_the_same_update() -> None:
     groups = make_random_groups(draw_response_lengths(8, 24), prompt=3, vocabulary=500, n=4)
     found = []
-    for attention in (VARLEN, PADDED):
+    for attention in (VARLEN_ATTENTION, PADDED):
         rig = build_benchmark_trainer(TINY, "cpu", 24, attention=attention)
-        scores = rig.score(groups)
-        found.append([rig.engine.update(make_single_mini_batch(groups), scores, GRPO, lr=1e-3) for _ in range(2)])
+        with flash_kernel_on_cpu():
+            scores = rig.score(groups)
+            found.append([rig.engine.update(make_single_mini_batch(groups), scores, GRPO, lr=1e-3) for _ in range(2)])
     for packed, padded in zip(*found, strict=True):
         for key in (keys.ACTOR_PG_LOSS, keys.ACTOR_KL_LOSS, keys.ACTOR_GRAD_NORM):
             assert packed[key] == pytest.approx(padded[key], rel=1e-4, abs=1e-6)

@@ -210,8 +210,8 @@ class Attention(StrEnum):
     """The attention kernel."""
 
     auto = "auto"
-    """flash-attn if it is installed and works, else sdpa"""
+    """the first that suits the model and the machine: flash-attn, shared prompts, PyTorch's `varlen_attn`, padding"""
     sdpa = "sdpa"
-    """PyTorch's own"""
+    """PyTorch's `scaled_dot_product_attention`, with shared prompts or padding"""
     flash = "flash"
     """flash-attn"""

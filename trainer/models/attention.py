@@ -1,16 +1,13 @@
-"""Chooses a model's attention, and with it the layout of sequences in a pass: padded, packed, or as a prefix tree.
+"""Sets a model's attention, and with it the layout of sequences in a pass: padded, packed, or as a prefix tree.
 
-- flash: flash-attn's variable-length kernel, on a CUDA device in bfloat16. Sequences are concatenated in one row [1, N]
-  without padding, and the kernel gets their boundaries. Not run on a GPU yet: packing is tested on a CPU, with an
-  attention that takes the same arguments. Only models that pass `packing_check` get it.
-- sdpa: torch's own fused attention, on any device. Llama, Qwen2 and Qwen3 models get a prefix tree, in which common
-  prefixes appear once, and attention copies its tokens to rows (`tree_attention`). For other models, sequences are
-  sorted by length and padded on the right to [B, L].
+`attention_choice` has the kinds, and the rule that chooses one. This module tells it what the machine and the model
+support. The kernels for packed sequences have not run on a GPU yet.
 """
 
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 
 import torch
 from transformers import PreTrainedModel
@@ -20,15 +17,23 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import EngineConfig
 from minrl.trainer.config.choices import Attention, Dtype
 from minrl.trainer.config.device import hide_broken_flash_attn
+from minrl.trainer.config.machine import MIN_CAPABILITY_BFLOAT16
+from minrl.trainer.models.attention_choice import AttentionKind, choose_attention
 from minrl.trainer.models.config_files import supports_prefix_tree
 from minrl.trainer.models.loading import choose_padded_attention
 from minrl.trainer.models.packing_check import FLASH_ATTENTION, find_packing_obstacle
 from minrl.trainer.models.tree_attention import TREE_ATTENTION
+from minrl.trainer.models.varlen_attention import VARLEN_ATTENTION
 
 log = logging.getLogger(__name__)
 
 SDPA = "sdpa"  # Hugging Face's name
-PADDED_ATTENTIONS = (SDPA, "eager", TREE_ATTENTION)  # ROWS pads too if it gets no rows
+PADDED_ATTENTIONS = (SDPA, "eager", TREE_ATTENTION)  # tree attention pads too if it gets no rows
+_IMPLEMENTATIONS = {
+    AttentionKind.flash: FLASH_ATTENTION,
+    AttentionKind.tree: TREE_ATTENTION,
+    AttentionKind.varlen: VARLEN_ATTENTION,
+}
 
 
 def get_compute_dtype(config: EngineConfig, device: torch.device) -> torch.dtype:
@@ -42,45 +47,38 @@ def resolve_dtype(dtype: Dtype, device: torch.device) -> torch.dtype:
     return torch.bfloat16 if bf16 else torch.float32
 
 
-def choose_attention_backend(config: EngineConfig, device: torch.device) -> str:
-    """The attention to load a model with. Raises `ConfigError` if flash is required but cannot run."""
-    if config.attention is Attention.sdpa:
-        return SDPA
-    obstacle = _find_flash_obstacle(config, device)
-    if config.attention is Attention.flash and obstacle:
-        raise ConfigError(f"engine.attention=flash {obstacle}: set engine.attention=auto, which then takes sdpa")
-    return SDPA if obstacle else FLASH_ATTENTION
-
-
 def uses_packed_sequences(model: PreTrainedModel) -> bool:
     """Whether the model's attention supports packed sequences, which are concatenated in one row."""
     return model.config._attn_implementation not in PADDED_ATTENTIONS
 
 
 def configure_attention(model: PreTrainedModel, config: EngineConfig, device: torch.device) -> None:
-    """Sets the attention of `model`: flash-attn, else tree attention if the model supports it, else padded.
-
-    Models with sliding-window attention keep plain sdpa, because rows would ignore the window. Those that cannot
-    train on packed sequences get no flash-attn.
-    """
-    if choose_attention_backend(config, device) == FLASH_ATTENTION and check_flash_support(model, config):
-        model.set_attn_implementation(FLASH_ATTENTION)
-    elif supports_prefix_tree(model.config.to_dict()):
-        model.set_attn_implementation(TREE_ATTENTION)
-    else:
-        model.set_attn_implementation(choose_padded_attention(type(model)))
-
-
-def check_flash_support(model: PreTrainedModel, config: EngineConfig) -> bool:
-    """Whether the model can train with flash-attn. If not, raises `ConfigError` for engine.attention=flash."""
-    obstacle = find_packing_obstacle(model)
-    if obstacle is None:
-        return True
-    name = type(model).__name__
+    """Sets the attention of `model` for `device`. Raises `ConfigError` if flash-attn is required but cannot run."""
     if config.attention is Attention.flash:
+        if obstacle := _find_kernel_obstacle(config, device) or _find_flash_attn_obstacle():
+            raise ConfigError(f"engine.attention=flash {obstacle}: set engine.attention=auto")
+        require_flash_support(model)
+    runs_kernels = _find_kernel_obstacle(config, device) is None
+    has_flash_attn = runs_kernels and _find_flash_attn_obstacle() is None
+    kind = choose_attention(config.attention, runs_kernels, has_flash_attn, partial(supports_attention, model))
+    model.set_attn_implementation(_IMPLEMENTATIONS.get(kind) or choose_padded_attention(type(model)))
+
+
+def supports_attention(model: PreTrainedModel, kind: AttentionKind) -> bool:
+    """Whether this attention gives the model the results of padded sequences. Logs why a kernel cannot pack them."""
+    if kind is AttentionKind.tree:
+        return supports_prefix_tree(model.config.to_dict())
+    if kind.packs and (obstacle := find_packing_obstacle(model, kind)):
+        log.info("%s does not pack sequences for %s attention, because %s", type(model).__name__, kind, obstacle)
+        return False
+    return True
+
+
+def require_flash_support(model: PreTrainedModel) -> None:
+    """Raises `ConfigError` if the model cannot train with flash-attn."""
+    if obstacle := find_packing_obstacle(model, AttentionKind.flash):
+        name = type(model).__name__
         raise ConfigError(f"engine.attention=flash does not support {name}, because {obstacle}: set it to auto")
-    log.info("%s trains on padded sequences, because %s", name, obstacle)
-    return False
 
 
 def uses_prefix_tree(model: PreTrainedModel) -> bool:
@@ -90,10 +88,10 @@ def uses_prefix_tree(model: PreTrainedModel) -> bool:
 
 @contextmanager
 def use_padded_attention(model: PreTrainedModel) -> Iterator[None]:
-    """Makes the model attend by sdpa within the block: generation in float32 cannot use a kernel for bfloat16."""
+    """Makes the model take padded sequences within the block: generation in float32 cannot use a flash kernel."""
     original = model.config._attn_implementation
     if original not in PADDED_ATTENTIONS:
-        model.set_attn_implementation(SDPA)
+        model.set_attn_implementation(choose_padded_attention(type(model)))
     try:
         yield
     finally:
@@ -101,11 +99,18 @@ def use_padded_attention(model: PreTrainedModel) -> Iterator[None]:
             model.set_attn_implementation(original)
 
 
-def _find_flash_obstacle(config: EngineConfig, device: torch.device) -> str | None:
+def _find_kernel_obstacle(config: EngineConfig, device: torch.device) -> str | None:
+    """Why no flash kernel can run, be it flash-attn's or PyTorch's."""
     if device.type != "cuda":
         return "needs a CUDA device"
     if get_compute_dtype(config, device) is not torch.bfloat16:
         return "computes in bfloat16 only, and engine.dtype is float32"
+    if torch.cuda.get_device_capability(device) < MIN_CAPABILITY_BFLOAT16:
+        return "needs an Ampere GPU or a later one"
+    return None
+
+
+def _find_flash_attn_obstacle() -> str | None:
     if error := hide_broken_flash_attn():
         return f"needs flash-attn, which fails to import ({error})"
     if not is_flash_attn_2_available():

@@ -12,7 +12,7 @@ from transformers import PreTrainedModel
 from minrl.core.values import join_truncated
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Attention
-from minrl.trainer.models.attention import check_flash_support
+from minrl.trainer.models.attention import require_flash_support
 from minrl.trainer.models.fused_kernels import enable_fused_kernels
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 from minrl.trainer.models.loading import (
@@ -42,7 +42,7 @@ def check_pretrained_model(folder: Path, config: TrialConfig, is_download: bool 
     if config.engine.fused:
         enable_fused_kernels(model)
     if config.engine.attention is Attention.flash:
-        check_flash_support(model, config.engine)
+        require_flash_support(model)
     notes += _describe_frozen_weights(model, bool(config.model.lora_rank))
     if config.model.lora_rank and find_spec("peft"):  # another check reports a missing peft
         with torch.device("meta"):

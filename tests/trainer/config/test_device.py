@@ -5,6 +5,7 @@ import os
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import torch
@@ -126,6 +127,7 @@ def test_a_forecast_for_an_older_gpu_says_how_to_train_on_it():
 @pytest.fixture
 def flash_attn_file(gpus, tmp_path, monkeypatch):
     gpus(1, True)
+    monkeypatch.setattr(torch.cuda, "get_device_capability", lambda _: (8, 0))
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.delitem(sys.modules, "flash_attn", raising=False)
     monkeypatch.setattr(attention, "is_flash_attn_2_available", lambda: True)
@@ -135,17 +137,27 @@ def flash_attn_file(gpus, tmp_path, monkeypatch):
     sys.modules.pop("flash_attn", None)
 
 
-def test_a_flash_attn_that_imports_is_used(flash_attn_file):
+def choose_implementation(monkeypatch, config, device):
+    """Only records the name, because transformers would import flash-attn's kernels."""
+    model, names = Mock(), []
+    model.set_attn_implementation = names.append
+    model.config.to_dict.return_value = {"model_type": "llama"}
+    monkeypatch.setattr(attention, "find_packing_obstacle", lambda *_: None)
+    attention.configure_attention(model, config.engine, device)
+    return names
+
+
+def test_a_flash_attn_that_imports_is_used(flash_attn_file, monkeypatch):
     flash_attn_file.write_text("")
-    assert attention.choose_attention_backend(trial().engine, torch.device("cuda")) == attention.FLASH_ATTENTION
+    assert choose_implementation(monkeypatch, trial(), torch.device("cuda")) == [attention.FLASH_ATTENTION]
 
 
-def test_a_broken_flash_attn_is_reported_once_and_not_used(flash_attn_file, caplog):
+def test_a_broken_flash_attn_is_reported_once_and_not_used(flash_attn_file, caplog, monkeypatch):
     flash_attn_file.write_text("raise ImportError('undefined symbol')")
     cuda = pick_device(trial())
     with pytest.raises(ModuleNotFoundError):  # the only error that vLLM tolerates
         importlib.import_module("flash_attn.ops.triton.rotary")
-    assert attention.choose_attention_backend(trial().engine, cuda) == attention.SDPA
+    assert choose_implementation(monkeypatch, trial(), cuda) == [attention.TREE_ATTENTION]
     assert caplog.text.count("undefined symbol") == 1
     with pytest.raises(ConfigError, match="undefined symbol"):
-        attention.choose_attention_backend(trial("engine.attention=flash").engine, cuda)
+        choose_implementation(monkeypatch, trial("engine.attention=flash"), cuda)

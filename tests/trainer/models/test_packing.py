@@ -15,7 +15,7 @@ from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, Opt
 from minrl.trainer.config.choices import Architecture, Attention, Dtype
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.attention import SDPA, choose_attention_backend, use_padded_attention, uses_packed_sequences
+from minrl.trainer.models.attention import SDPA, configure_attention, use_padded_attention, uses_packed_sequences
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.collate import collate_rollouts
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
@@ -126,12 +126,13 @@ def test_sampling_sees_an_attention_for_padded_rows(model: PreTrainedModel) -> N
     assert uses_packed_sequences(model)
 
 
-def test_flash_is_rejected_where_it_cannot_run_and_auto_does_without() -> None:
-    assert choose_attention_backend(EngineConfig(), CPU) == SDPA
+def test_flash_is_rejected_where_it_cannot_run_and_auto_does_without(model: PreTrainedModel) -> None:
+    configure_attention(model, EngineConfig(), CPU)
+    assert not uses_packed_sequences(model)
     with pytest.raises(ConfigError, match=r"engine.attention=flash needs a CUDA device: set engine.attention=auto"):
-        choose_attention_backend(EngineConfig(attention=Attention.flash), CPU)
+        configure_attention(model, EngineConfig(attention=Attention.flash), CPU)
     with pytest.raises(ConfigError, match=r"engine.dtype is float32"):
-        choose_attention_backend(EngineConfig(attention=Attention.flash, dtype=Dtype.float32), torch.device("cuda"))
+        configure_attention(model, EngineConfig(attention=Attention.flash, dtype=Dtype.float32), torch.device("cuda"))
 
 
 @pytest.mark.parametrize("budget", [1, 20, 64, 10_000])

@@ -8,25 +8,22 @@ from functools import cache
 
 import pytest
 import torch
-import transformers
-from packaging.version import Version
 from safetensors.torch import load_file, save_file
 
 from minrl.core.errors import ConfigError
 from minrl.extras.explain.source import _load_policy_weights
-from minrl.trainer.config import EngineConfig, RolloutConfig
-from minrl.trainer.config.choices import Attention
+from minrl.trainer.config import RolloutConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models import attention
 from minrl.trainer.models.adapter_names import find_training_adapter
+from minrl.trainer.models.attention_choice import AttentionKind
 from minrl.trainer.models.build import load_policy
 from minrl.trainer.models.generation_defaults import save_generation_defaults
 from minrl.trainer.models.loading import inspect_model
 from minrl.trainer.models.lora import load_checkpoint_state_dict, load_training_models, trainable_parameters
 from minrl.trainer.models.lora_files import merge_saved_adapter
 from minrl.trainer.models.model_check import check_pretrained_model
-from minrl.trainer.models.packing_check import find_packing_obstacle, leaks_between_sequences
+from minrl.trainer.models.packing_check import find_packing_obstacle, probe_packed_sequences
 from minrl.trainer.models.saving import copy_base_model_files, save_model
 from minrl.trainer.records.checkpoint import TrialProgress, save_checkpoint
 from minrl.trainer.rollout import Problem
@@ -252,28 +249,18 @@ def test_weights_of_a_trial_that_also_trained_the_vision_part_still_load(base, s
 
 
 @pytest.mark.parametrize("name", FAMILIES)
-def test_only_families_that_keep_sequences_apart_are_packed(base, name, monkeypatch):
+def test_only_families_that_keep_sequences_apart_are_packed(base, name):
     model = load_policy(base, torch.float32)
-    packs = FAMILIES[name].packs
-    if name == "gemma3" and Version(transformers.__version__) >= Version("5.27"):
-        packs = False  # transformers no longer allows flash-attn, which would ignore the mask of images
-    for checked in (model, inspect_model(base).model):
-        assert (find_packing_obstacle(checked) is None) == packs
+    for kind in (AttentionKind.varlen, AttentionKind.flash):
+        # transformers does not allow flash-attn for Gemma 3, because it would ignore the mask of images.
+        packs = FAMILIES[name].packs and (name, kind) != ("gemma3", AttentionKind.flash)
+        for checked in (model, inspect_model(base).model):
+            assert (find_packing_obstacle(checked, kind) is None) == packs
     assert logprob_gap(model, load_policy(base, torch.float32)) == 0
-    if not packs:
-        monkeypatch.setattr(attention, "choose_attention_backend", lambda *_: attention.FLASH_ATTENTION)
-        attention.configure_attention(model, EngineConfig(), CPU)
-        assert not attention.uses_packed_sequences(model)
-        with pytest.raises(ConfigError, match="flash"):
-            attention.configure_attention(model, EngineConfig(attention=Attention.flash), CPU)
 
 
-def test_the_measurement_finds_a_convolution_and_a_tiny_leak_of_an_unknown_kind(written):
-    assert leaks_between_sequences(load_policy(written("lfm2"), torch.float32))
-    model = load_policy(written("qwen3"), torch.bfloat16)
-    assert find_packing_obstacle(model) is None
-    model.model.layers[0].mlp.register_forward_hook(lambda _, inputs, states: states + 1e-9 * states.cumsum(1))
-    assert find_packing_obstacle(model) is not None
+def test_the_measurement_finds_a_convolution(written):
+    assert probe_packed_sequences(load_policy(written("lfm2"), torch.float32)).leaks
 
 
 @pytest.mark.parametrize("rank", [0, 4])

@@ -24,6 +24,7 @@ from minrl.trainer.models.attention import uses_packed_sequences, uses_prefix_tr
 from minrl.trainer.models.build import load_policy_for_training
 from minrl.trainer.models.lora import add_lora_adapters, load_checkpoint_state_dict, trainable_parameters
 from minrl.trainer.models.prompt_sharing import count_group_tokens
+from minrl.trainer.models.varlen_attention import VARLEN_ATTENTION
 from minrl.trainer.rollout import Scores, Scoring
 from minrl.trainer.trial.rehearsal.gradients import GradientSketch, sketch_gradient
 from minrl.trainer.trial.rehearsal.probe_batch import GROUP_SIZE, ProbeBatch
@@ -115,7 +116,8 @@ def _shift_scores(scores: Scores, batch: ProbeBatch) -> Scores:
 def describe_attention(policy: PreTrainedModel) -> str:
     """The kernel and the layout of sequences with which the engine trains."""
     if uses_packed_sequences(policy):
-        return "flash-attn, with packed sequences"
+        kernel = "varlen_attn" if policy.config._attn_implementation == VARLEN_ATTENTION else "flash-attn"
+        return f"{kernel}, with packed sequences"
     if uses_prefix_tree(policy):
         return "sdpa, with shared prompts"
     return f"{policy.config._attn_implementation}, with padded sequences"
