@@ -28,7 +28,8 @@ def build_deepspeed_config(config: EngineConfig, optim: OptimConfig, bf16: bool)
     if bf16:
         settings["bf16"] = {"enabled": True}
         # Otherwise the sum over micro-batches, and so the update, would depend on how a mini-batch is split. The same
-        # holds between ranks, where ZeRO 2 and 3 add up the gradients of each micro-batch.
+        # holds between ranks, where ZeRO 2 and 3 add up the gradients of each micro-batch. With offloading,
+        # ZeRO 1 and 2 then keep the sum on the GPU.
         settings["data_types"] = {"grad_accum_dtype": "fp32"}
         settings["communication_data_type"] = "fp32"
     return settings
@@ -50,8 +51,10 @@ def _build_zero_config(config: EngineConfig) -> dict[str, Any]:
         zero["stage3_param_persistence_threshold"] = MAX_PERSISTENT_NUMEL
         # This would replace torch's linear function in the whole process, even after the engine is closed.
         zero["memory_efficient_linear"] = False
+    # PyTorch rounds each pinned buffer up to a power of two, which can double the host's memory.
+    host = {"device": "cpu", "pin_memory": False}
     if config.offload is not Offload.none:
-        zero["offload_optimizer"] = {"device": "cpu"}
+        zero["offload_optimizer"] = host
     if config.offload is Offload.all:
-        zero["offload_param"] = {"device": "cpu"}
+        zero["offload_param"] = host
     return zero

@@ -42,6 +42,7 @@ def test_deepspeed_clips_by_the_configured_norm_unless_the_engine_does() -> None
     assert told["gradient_clipping"] == 0.5
     assert told["zero_optimization"]["stage"] == 3
     assert told["zero_optimization"]["offload_param"] == told["zero_optimization"]["offload_optimizer"]
+    assert told["zero_optimization"]["offload_optimizer"] == {"device": "cpu", "pin_memory": False}
     assert "bf16" not in told
     without = compose(["engine=deepspeed", "engine.zero_stage=0"]).engine
     assert not deepspeed_clips_gradients(without, bf16=False)

@@ -131,8 +131,7 @@ def _deepspeed_settings(ranks: int, stage: int) -> Iterator[Settings]:
     common = {"engine.backend": EngineBackend.deepspeed, "engine.ranks": ranks}
     if ranks > 1:
         yield from ({**common, "engine.zero_stage": zero_stage} for zero_stage in range(max(2, stage), 4))
-    stage = 3 if ranks > 1 else stage
-    yield {**common, "engine.zero_stage": stage, "engine.offload": Offload.optimizer}
+    yield {**common, "engine.zero_stage": 3, "engine.offload": Offload.optimizer}  # only ZeRO-3 offloads gradients
     yield {**common, "engine.zero_stage": 3, "engine.offload": Offload.all}
 
 

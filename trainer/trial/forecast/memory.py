@@ -22,6 +22,7 @@ from minrl.trainer.config.evaluation import weight_averaging_power
 from minrl.trainer.config.schema import uses_vllm_sleep
 from minrl.trainer.config.trunks import trunks_by_setting
 from minrl.trainer.models.prompt_lengths import peak_tokens_in_flight
+from minrl.trainer.trial.forecast.offloading import estimate_gradient_sum_bytes, estimate_offloaded_bytes
 from minrl.trainer.trial.forecast.shapes import DecoderShape, read_decoder_shape
 
 GIB = 2**30
@@ -174,17 +175,18 @@ def estimate_memory(
     has_master_weights = bf16_weights or stage >= 1  # ZeRO updates its own float32 weights, whatever the model's type
     # This includes the two moments.
     optimizer = trained * (12 if has_master_weights else 8) / (engine.ranks if stage >= 1 else 1)
-    kept_gradients = sharded and stage in (0, 3) and engine.offload is Offload.none
-    if stage == 3 and engine.offload is Offload.none:
-        gradients += min(trained, BUCKET_VALUES) * 4  # ranks add up their gradients in float32
+    kept_gradients = sharded and stage in (0, 3)
     host = 0.0
     if engine.offload is not Offload.none:
-        host = (optimizer + gradients) * engine.ranks
+        largest = 0 if lora_rank else max(shape.head_parameters, shape.hidden_size * shape.intermediate_size)
+        host = estimate_offloaded_bytes(config, trained, largest, width)
         optimizer = 0.0
-        gradients = 0.0
+        gradients = estimate_gradient_sum_bytes(config, trained, width)
     if engine.offload is Offload.all:
-        host = host + weights * engine.ranks
+        host += frozen * width
         weights = 0.0
+    if stage == 3:
+        gradients += min(trained, BUCKET_VALUES) * 4  # ranks add up their gradients in float32
     if has_whole_critic:
         weights += trained * 4 + frozen * (2 if bf16 else 4)
         gradients += trained * 4

@@ -282,10 +282,16 @@ def test_only_a_large_trial_needs_fast_links_and_a_fast_disk() -> None:
 
 def test_offloading_moves_the_optimizer_to_the_host() -> None:
     stays, moved = (estimate_trial_resources(scale("paper_qwen_7b", f"engine.offload={o}")) for o in ("none", "all"))
-    assert moved.memory.optimizer == moved.memory.weights == moved.memory.gradients == 0
+    assert moved.memory.optimizer == moved.memory.weights == 0
+    assert moved.memory.gradients == 4 * BUCKET_VALUES  # the bucket, in float32, stays on the GPU
     assert stays.memory.host == 0
-    gradients = stays.memory.gradients - 4 * BUCKET_VALUES  # the bucket, in float32, is a device's
-    assert moved.memory.host == 8 * (stays.memory.optimizer + stays.memory.weights + gradients)
+    assert moved.memory.host == 20 * moved.parameters + 8 * 2**31  # a rank pins 1.9 GB of weights
+
+
+def test_offloading_with_zero_2_keeps_the_sum_of_gradients_on_the_gpu() -> None:
+    moved = estimate_trial_resources(scale("paper_qwen_7b", "engine.zero_stage=2", "engine.offload=optimizer"))
+    assert moved.memory.gradients == 4 * moved.parameters / 8
+    assert moved.memory.host == 18 * moved.parameters + 8 * 2 * 152_064 * 3584  # each rank can hold the head's gradient
 
 
 def test_the_work_of_a_step_is_two_operations_a_weight_and_token() -> None:
