@@ -1,7 +1,8 @@
 """Checks that compared runs had the same project files, data, base model and libraries.
 
-If runs that are subtracted from each other differ in these, the difference gets no verdict. Another type of GPU, and a
-difference only between seeds, get a note.
+If runs that are subtracted from each other differ in these, the difference gets no verdict. Nor does it if they have
+read another version of a file than the submitted one. Another type of GPU, and other differences only between seeds,
+get a note.
 """
 
 import shlex
@@ -13,7 +14,12 @@ from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.runs.origins import read_run_origins
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated, pluralize
-from minrl.trainer.records.origin_differences import GPU_TYPE, OriginDifferences, find_origin_differences
+from minrl.trainer.records.origin_differences import (
+    GPU_TYPE,
+    OriginDifferences,
+    find_origin_differences,
+    list_outdated_files,
+)
 
 _MAX_NAMED = 4  # in a line
 
@@ -41,16 +47,22 @@ def check_same_origin(runs: ComparedRuns) -> tuple[list[Condition], list[Compari
 
     also_differ = f"{runs.names[1]} and {runs.names[0]} also differ in"
     causes = [name for name in unequal if name in in_pairs and name != GPU_TYPE]
+    compared = [origins.by_run[run] for run in run_ids if run in origins.by_run]
+    outdated = [name for name in list_outdated_files(compared, origins.open_edits) if name not in (*causes, *changed)]
     lines = [
         *_describe(also_differ, [GPU_TYPE] if GPU_TYPE in in_pairs.intersection(unequal) else []),
-        *_describe("the seeds also differ in", [name for name in unequal if name not in in_pairs]),
+        *_describe("the seeds also differ in", [name for name in unequal if name not in (*in_pairs, *outdated)]),
     ]
     if num_lost:
         lines.append(f"origin.json of {pluralize(num_lost, 'run')} is lost, so it is unknown with which files they ran")
     notes = [ComparisonNote(NoteKind.other_origin, runs.all_variants, line) for line in lines]
-    if causes or changed:
-        reasons = [*_describe(also_differ, causes), *_describe("runs may have read an edit of", changed)]
-        return [make_origin_failure(runs, ", and ".join(reasons), _suggest_accepting([*causes, *changed]))], notes
+    if names := [*causes, *changed, *outdated]:
+        reasons = [
+            *_describe(also_differ, causes),
+            *_describe("runs may have read an edit of", changed),
+            *_describe("runs have not used the submitted version of", outdated),
+        ]
+        return [make_origin_failure(runs, ", and ".join(reasons), _suggest_accepting(names))], notes
     if num_unknown and not num_lost and not runs.are_planned:  # such as a baseline file, which stands for other code
         return [], notes
     if num_unknown:

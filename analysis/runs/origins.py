@@ -12,10 +12,12 @@ from minrl.trainer.records.file_changes import MIN_RUNS
 from minrl.trainer.records.origin import Origin
 from minrl.trainer.records.origin_differences import (
     AcceptedEdit,
+    OpenEdit,
     TrialOrigin,
     WrittenVersions,
     collect_written_versions,
     read_accepted_edits,
+    read_open_edits,
 )
 
 
@@ -26,6 +28,7 @@ class RunOrigins:
     by_run: Mapping[str, TrialOrigin]
     lost: frozenset[str]
     edits: Sequence[AcceptedEdit]
+    open_edits: Sequence[OpenEdit]
     outputs: frozenset[str]
     written: WrittenVersions
 
@@ -45,6 +48,7 @@ def _collect_origins(pool: Runs) -> RunOrigins:
         {run: TrialOrigin(trial_id, origins[digest]) for run, trial_id, digest in rows if digest in origins},
         frozenset(run for run, _, digest in rows if digest is not None and digest not in origins),
         [edit for source in sources for edit in read_accepted_edits(source.plan)],
+        [edit for source in sources for edit in read_open_edits(source.plan)],
         frozenset[str]().union(*(source.outputs for source in sources)),
         collect_written_versions(origins.values()),
     )

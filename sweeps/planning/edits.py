@@ -24,7 +24,9 @@ from minrl.trainer.records.added_functions import has_only_gained_functions
 from minrl.trainer.records.origin import ABSENT, Origin, read_origin, start_histories
 from minrl.trainer.records.origin_differences import (
     ACCEPTED_EDITS_KEY,
+    OPEN_EDITS_KEY,
     AcceptedEdit,
+    OpenEdit,
     TrialOrigin,
     WrittenVersions,
     collect_written_versions,
@@ -66,15 +68,18 @@ class EditReview:
 
     accepted: all that the sweep has accepted, with this submission. newly_accepted: names that the user accepts now.
     differing: for each trial's folder, the names in which its origin is not the present state or that of the others.
+    open: the edits among these that prevent a verdict on the trials, although they may agree with each other.
     """
 
     accepted: Sequence[AcceptedEdit]
     newly_accepted: Sequence[str]
     differing: Mapping[str, tuple[str, ...]]
+    open: Sequence[OpenEdit]
 
     @property
     def plan_entry(self) -> dict[str, Any]:
-        return {ACCEPTED_EDITS_KEY: [edit._asdict() for edit in self.accepted]} if self.accepted else {}
+        edits_by_key = {ACCEPTED_EDITS_KEY: self.accepted, OPEN_EDITS_KEY: self.open}
+        return {key: [edit._asdict() for edit in edits] for key, edits in edits_by_key.items() if edits}
 
 
 class ProjectEdits:
@@ -141,7 +146,12 @@ class ProjectEdits:
         edits = [*earlier, *without_effect]
         edits += [edit for name in names for edit in _accept_versions(name, kept, present)]
         remaining = {folder: tuple(name for name in found if name not in names) for folder, found in differing.items()}
-        return EditReview(list(dict.fromkeys(edits)), names, {key: found for key, found in remaining.items() if found})
+        return EditReview(
+            accepted=list(dict.fromkeys(edits)),
+            newly_accepted=names,
+            differing={key: found for key, found in remaining.items() if found},
+            open=_list_open_edits(kept, present, remaining),
+        )
 
     def _find_differing(
         self, kept: Sequence[KeptTrial], present: Sequence[Origin], edits: Sequence[AcceptedEdit]
@@ -336,6 +346,18 @@ def _list_files_of_commands(trial: PlannedTrial) -> list[Path]:
     program = trial.config.program
     commands = (program.command, program.resume, program.evaluate)
     return [path for text in commands for path in list_command_files(trial.config, trial.identity.variant, text)]
+
+
+def _list_open_edits(
+    kept: Sequence[KeptTrial], present: Sequence[Origin], differing: Mapping[str, Sequence[str]]
+) -> list[OpenEdit]:
+    """Only edits of files that a trial is known to have read. A file that is gone contradicts no result."""
+    ids_by_edit = defaultdict(list)
+    for entry, now in zip(kept, present, strict=True):
+        for name in () if entry.origin.is_whole_project else differing[entry.trial.directory]:
+            if name in now.files and (version := now.files[name][0][1]) != ABSENT:
+                ids_by_edit[name, version].append(entry.trial.identity.trial_id)
+    return [OpenEdit(name, version, tuple(ids)) for (name, version), ids in sorted(ids_by_edit.items())]
 
 
 def _accept_versions(name: str, kept: Sequence[KeptTrial], present: Sequence[Origin]) -> list[AcceptedEdit]:

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 from minrl.trainer.records.origin import ABSENT, UNKNOWN_VERSION, History, Origin
 
 ACCEPTED_EDITS_KEY = "accepted_edits"  # in plan.json
+OPEN_EDITS_KEY = "open_edits"
 GPU_TYPE = "the type of GPU"  # a name in `Origin.setup`
 
 WrittenVersions = Mapping[str, Collection[str]]  # the versions in which trials have left each of their outputs
@@ -25,6 +26,14 @@ class AcceptedEdit(NamedTuple):
     kept: tuple[str, ...] = ()
 
 
+class OpenEdit(NamedTuple):
+    """The version that a file had at the last submission, and the ids of the kept trials that have read another."""
+
+    name: str
+    version: str
+    trials: tuple[str, ...]
+
+
 class TrialOrigin(NamedTuple):
     trial_id: str
     origin: Origin
@@ -41,6 +50,22 @@ class OriginDifferences(NamedTuple):
     changed: list[str]
     outputs: list[str]
     accepted: list[str]
+
+
+def read_open_edits(plan: Mapping[str, Any] | None) -> list[OpenEdit]:
+    entries = (plan or {}).get(OPEN_EDITS_KEY, ())
+    return [OpenEdit(entry["name"], entry["version"], tuple(entry["trials"])) for entry in entries]
+
+
+def list_outdated_files(trials: Collection[TrialOrigin], edits: Iterable[OpenEdit]) -> list[str]:
+    """The files whose submitted version some of the trials have not used. A trial may have begun anew since then."""
+    origins = {trial.trial_id: trial.origin for trial in trials}
+    outdated = set()
+    for edit in edits:
+        histories = (origins[trial].files.get(edit.name, ()) for trial in edit.trials if trial in origins)
+        if any(version != edit.version for history in histories for _, version in history):
+            outdated.add(edit.name)
+    return sorted(outdated)
 
 
 def read_accepted_edits(plan: Mapping[str, Any] | None) -> list[AcceptedEdit]:

@@ -55,6 +55,7 @@ from minrl.sweeps.storage.stopping import StopRequest, add_stop_line
 from minrl.sweeps.storage.trial import STOP_OBJECT, has_base_model, upload_base_model
 from minrl.sweeps.storage.trial_reuse import copy_reusable_trials
 from minrl.trainer.records.directory import CRASH_COUNT_KEY, EVALUATING_DIR, LifecycleState, TrialRecord, TrialStatus
+from minrl.trainer.records.origin_differences import read_open_edits
 from minrl.trainer.records.repair import read_status_despite_loss
 from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY
 
@@ -125,10 +126,12 @@ def run_worker(submission: Submission, console: Console) -> int:
 def _has_ended(sweep: PlannedSweep, console: Console) -> bool:
     """Whether the sweep has exactly these trials, and all are finished. Prints that, and what was edited since."""
     trials, rows = sweep.trials, sweep.rows
-    is_planned = build_plan_entries(trials) == (read_plan(sweep.sweep_dir) or {}).get("trials")
+    plan = read_plan(sweep.sweep_dir) or {}
+    is_planned = build_plan_entries(trials) == plan.get("trials")
     if not is_planned or any(trial.origin for trial in trials) or any(row.state not in FINISHED_STATES for row in rows):
         return False
-    if (review := review_edits(sweep, trains_here=True)).newly_accepted:
+    review = review_edits(sweep, trains_here=True)
+    if review.newly_accepted or (sweep.choices.resumes is None and list(review.open) != read_open_edits(plan)):
         return False
     for line in (*describe_resumed_retraining(sweep), *describe_edits(review, trials, rows)):
         console.print(line, soft_wrap=True)

@@ -1,0 +1,104 @@
+"""The result of a sweep depends on its file, and not on its history.
+
+After each submission, the scores are those of a fresh sweep, or minrl withholds the verdict and names the edit. Nothing
+unchanged is trained again. MINRL_TEST_SEQUENCES sets the number of histories for each trainer.
+"""
+
+import json
+import os
+import random
+from collections import Counter
+
+import pytest
+
+from minrl import open_study
+from tests.sweeps.changing.histories import HELPER, EditedProject, User, compute_score
+
+NUM_ROUNDS = 4  # of edits, each with a submission
+both_trainers = pytest.mark.parametrize("has_custom_trainer", [False, True], ids=["minrl", "custom"])
+
+
+def read_scores(project, runs_dir="runs"):
+    runs = open_study("week", runs_dir=project.folder / runs_dir).runs
+    return dict(zip(zip(runs["variant"], runs["seed"], strict=True), runs["score"], strict=True))
+
+
+def list_withheld_variants(project):
+    """The variants of the comparisons whose verdict an edit prevents. The reason must name the edited file."""
+    first = project.state.variants[0][0]
+    printed = project.minrl("compare", "week", "--against", first, "--json", "--no-png")
+    comparisons = json.loads(printed)["comparisons"]
+    assert {entry["of"] for entry in comparisons} == {label for label, _, _ in project.state.variants[1:]}
+    withheld = {}
+    for entry in comparisons:
+        reasons = [condition["reason"] for condition in entry["conditions"] if condition["state"] == "fails"]
+        if reasons:
+            assert entry["verdict"] == "untested"
+            assert any(project.data_file in reason or HELPER in reason for reason in reasons), reasons
+        withheld[first, entry["of"]] = withheld.get((first, entry["of"]), True) and bool(reasons)
+    return withheld
+
+
+def check_result(project):
+    """Returns whether all scores are those of the present files."""
+    expected = {trial: compute_score(used) for trial, used in project.state.list_used().items()}
+    scores = read_scores(project)
+    assert scores.keys() == expected.keys()
+    stale = {label for (label, seed), score in scores.items() if score != pytest.approx(expected[label, seed])}
+    for pair, is_withheld in list_withheld_variants(project).items():
+        assert is_withheld or not stale.intersection(pair), "a verdict rests on scores that the file does not give"
+        assert stale.intersection(pair) or not is_withheld, "right scores get no verdict"
+    return not stale
+
+
+class Trainings:
+    """Finds trials that were trained although the sweep had finished the same before."""
+
+    def __init__(self, project):
+        self.project, self.seen, self.finished = project, set(), Counter()
+
+    def list_repeated(self):
+        """Those since the last call. A copy of a trial shares its files, or their times."""
+        project, repeated = self.project, []
+        for row in project.rows():
+            file = row.path / "used.json"
+            if row.state == "done" and (training := (file.read_text(), file.stat().st_mtime_ns)) not in self.seen:
+                self.seen.add(training)
+                # A command names the whole script, so each of its functions counts.
+                key = file.read_text(), project.state.levels if project.has_custom_trainer else None
+                repeated += [key] * (key in self.finished)
+                self.finished[key] += 1
+        return repeated
+
+
+def play(folder, monkeypatch, has_custom_trainer, seed, edits=None):
+    generator = random.Random(f"{seed} {has_custom_trainer}")
+    project = EditedProject(folder, monkeypatch, has_custom_trainer, generator.choice)
+    print(project.parameter, project.data_folder, project.data_file)
+    user, trainings = User(project, generator), Trainings(project)
+    has_retrained = False
+    for number in range(NUM_ROUNDS + 1):
+        for _ in range(generator.randint(1, 2) if number else 0):
+            user.edit(edits and generator.choice(edits))
+        if generator.random() < 0.25:
+            user.submit_and_interrupt()
+            trainings.list_repeated()
+            user.edit(edits and generator.choice(edits))
+        print(project.submit())
+        is_fresh = check_result(project)
+        assert not trainings.list_repeated() or has_retrained, "an unchanged trial is trained again"
+        if not is_fresh and generator.random() < 0.5:
+            print(project.submit("--retrain"))
+            assert check_result(project), "the advice does not help"
+            has_retrained = True  # it retires trials for good, so an undo may train them again
+            trainings.list_repeated()
+    return project
+
+
+@both_trainers
+@pytest.mark.parametrize("seed", range(int(os.environ.get("MINRL_TEST_SEQUENCES", "3"))))
+def test_the_result_depends_on_the_file_and_not_on_its_history(tmp_path, monkeypatch, has_custom_trainer, seed):
+    project = play(tmp_path, monkeypatch, has_custom_trainer, seed)
+    project.submit("--runs-dir", "fresh")
+    expected = {trial: compute_score(used) for trial, used in project.state.list_used().items()}
+    assert read_scores(project, "fresh") == pytest.approx(expected)
