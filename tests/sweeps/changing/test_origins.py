@@ -88,7 +88,10 @@ def test_an_accepted_edit_keeps_the_trials_and_is_in_the_history(project):
     project.write(UNUSED, 2)  # the next edit of the file is another one
     project.variants.append("c")
     assert UNUSED in project.submit()
-    assert project.list_lines() == [f"a and c also differ in {UNUSED}"]
+    assert project.list_lines() == [
+        f"a and c also differ in {UNUSED}",
+        f"runs have not used the submitted version of {UNUSED}",  # a and b
+    ]
 
 
 def test_an_edit_prevents_the_verdict_in_every_view(project, monkeypatch):
@@ -170,8 +173,8 @@ def test_seeds_on_another_branch_are_named_and_record_its_commit(project):
     project.commit()
     project.seeds = [0, 1, 2]
     project.submit()
-    assert project.list_lines() == [f"the seeds also differ in {PACKAGE}"]
-    assert project.compare()[0]["p"] == 1  # equal variants, which are tested
+    assert project.list_lines() == [f"runs have not used the submitted version of {PACKAGE}"]
+    assert project.compare()[0]["p"] is None
     assert len({read_origin(row.path).commits for row in project.rows()}) == 2
 
 
