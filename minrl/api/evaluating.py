@@ -8,6 +8,8 @@ from pathlib import Path
 from minrl.api.consent import collect_allowed_trial_modules
 from minrl.core.errors import MachineError
 from minrl.core.terminal import open_console
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.custom_code.frozen_code import freeze_custom_code
 from minrl.trainer.evaluation.display import (
     describe_evaluation_plan,
     list_evaluation_warnings,
@@ -34,7 +36,8 @@ def evaluate_and_report(
     """
     console = open_console(stderr=as_json)
     plan = plan_evaluation(_with_allowed_trial_code(request))
-    with hold_gpus("evaluate", min(plan.config.resources.gpus, 1.0)):  # the description starts CUDA
+    gpus = min(plan.config.resources.gpus, 1.0)
+    with freeze_custom_code(TrialConfig(task=plan.config.task)), hold_gpus("evaluate", gpus):  # describing starts CUDA
         for line in describe_evaluation_plan(plan):
             console.out(line)
         with show_sampling_progress(console, plan) as on_progress:

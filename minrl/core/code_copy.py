@@ -1,29 +1,50 @@
 """Lets a process read and import a copy of the user's code instead of the files, which may have changed since.
 
-A module keeps the path of its original file, so it still finds the data next to it.
+The Python processes that it starts import the same copy (`minrl.core.copy_importer`).
 """
 
-import linecache
+import ast
+import marshal
 import os
-import sys
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from importlib.machinery import FrozenImporter, ModuleSpec, PathFinder, SourceFileLoader
-from importlib.util import decode_source, spec_from_file_location
+import socket
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from types import CodeType, ModuleType
+from typing import NamedTuple
 
+from minrl.core.copy_importer import (
+    ACCESSES_FILE,
+    COPY_FILE,
+    COPY_VARIABLE,
+    SITE_FOLDER,
+    CopyImporter,
+    add_child_variables,
+    install_alias_finder,
+    make_alias,
+)
+from minrl.core.copy_importer import normalize_code_path as normalize_code_path
 from minrl.core.files import read_bytes
+from minrl.core.locks import acquire_file_lock, is_locked
+from minrl.core.process_pools import renew_process_pools, use_new_process_pools
 
 CodeCopy = Mapping[str, bytes]  # the content of each file, by its `normalize_code_path`
 
+_MARSHAL_VERSION = 4  # which Python 3.8 reads
+
 _active_copy: CodeCopy = {}
+_shared_folders: list[Path] = []  # of the copies that this process shares
 
 
-def normalize_code_path(file: str | Path) -> str:
-    """The absolute path without links in its folders."""
-    folder, name = os.path.split(file)
-    return os.path.join(os.path.realpath(folder), name)
+class ChildAccess(NamedTuple):
+    """A file that custom code has used in another process.
+
+    kind: "read", "write" or "database". stamp: its time, size and inode then; None if it was missing or written.
+    """
+
+    kind: str
+    path: str
+    stamp: tuple[int, int, int] | None
 
 
 def get_active_copy() -> CodeCopy:
@@ -66,57 +87,70 @@ def read_from_copy(code: CodeCopy) -> Iterator[None]:
 
 @contextmanager
 def import_from_copy(code: CodeCopy) -> Iterator[None]:
-    """Like `read_from_copy`, and new imports also come from `code`."""
-    finder = _CopyFinder(code)
-    sys.meta_path.insert(sys.meta_path.index(FrozenImporter) + 1, finder)
-    try:
+    """Like `read_from_copy`, and new imports also come from `code`, here and in the processes that the block starts."""
+    if not code:
         with read_from_copy(code):
             yield
+        return
+    with share_copy_with_children(code) as folder, read_from_copy(code), use_new_process_pools():
+        importer = CopyImporter(code, str(folder), os.getpid())
+        importer.install()
+        try:
+            yield
+        finally:
+            importer.uninstall()
+
+
+@contextmanager
+def share_copy_with_children(code: CodeCopy) -> Iterator[Path]:
+    """Makes Python processes that start within the block import `code`. Yields its private folder."""
+    prefix, pid = f"minrl-code-{socket.gethostname()}-", os.getpid()
+    for file in Path(tempfile.gettempdir()).glob(f"{prefix}*/{COPY_FILE}"):  # of processes that were killed
+        with suppress(OSError):  # another process has just removed it
+            if file.stat().st_uid == os.getuid() and file.stat().st_size and is_locked(file, pid) is False:
+                _remove_shared_folder(file.parent)
+    folder = Path(tempfile.mkdtemp(prefix=prefix))
+    previous = {name: os.environ.get(name) for name in ("PYTHONPATH", COPY_VARIABLE)}
+    _shared_folders.append(folder)
+    try:
+        with open(folder / COPY_FILE, "wb") as stream:
+            acquire_file_lock(stream.fileno(), wait=True)
+            stream.write(marshal.dumps(dict(code), _MARSHAL_VERSION))
+            stream.flush()
+            add_child_variables(os.environ, str(folder))
+            yield folder
     finally:
-        sys.meta_path.remove(finder)
-        for file in finder.found_files:
-            linecache.cache.pop(file, None)
+        _shared_folders.remove(folder)
+        for name, value in previous.items():
+            os.environ.pop(name, None)
+            os.environ.update({} if value is None else {name: value})
+        if os.getpid() == pid:  # and not in a fork
+            with suppress(OSError):  # a child is still writing, or another process is removing it
+                _remove_shared_folder(folder)
 
 
-class _CopyFinder:
-    """Finds modules where Python would find them if the copied files were on the disk."""
-
-    def __init__(self, code: CodeCopy) -> None:
-        self._code = code
-        self._names = {part.removesuffix(".py") for file in code for part in Path(file).parts}
-        self._folders = {str(folder) for file in code for folder in Path(file).parents}
-        self.found_files: set[str] = set()
-
-    def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
-        last_name = name.rpartition(".")[2]
-        if last_name not in self._names:
-            return None
-        removed_folders = []
-        for folder in sys.path if path is None else path:
-            stem = os.path.abspath(os.path.join(folder, last_name))
-            for file in (os.path.join(stem, "__init__.py"), f"{stem}.py"):
-                if normalize_code_path(file) in self._code:
-                    self.found_files.add(file)
-                    return spec_from_file_location(name, file, loader=CopyLoader(name, file))
-            on_disk = PathFinder.find_spec(last_name, [folder])
-            if on_disk is not None and on_disk.origin is not None:
-                return None
-            if on_disk is None and os.path.realpath(stem) in self._folders:
-                removed_folders.append(stem)
-        if not removed_folders:
-            return None
-        package = ModuleSpec(name, None)
-        package.submodule_search_locations = removed_folders
-        return package
+def _remove_shared_folder(folder: Path) -> None:
+    for file in folder.iterdir():
+        file.unlink()
+    folder.rmdir()
 
 
-class CopyLoader(SourceFileLoader):
-    """Loads a module from the active copy if it is there. Tracebacks and `inspect` then show the copy's lines."""
+def take_child_accesses() -> list[ChildAccess]:
+    """The files that copied code has used in other processes since the last call, in their order."""
+    lines: list[bytes] = []
+    for folder in _shared_folders:
+        with suppress(FileNotFoundError):
+            lines += (folder / ACCESSES_FILE).replace(folder / "taken").read_bytes().splitlines(keepends=True)
+    return [ChildAccess(*ast.literal_eval(line.decode())) for line in dict.fromkeys(lines) if line.endswith(b"\n")]
 
-    def get_code(self, fullname: str) -> CodeType | None:
-        source = find_copied_source(self.path)
-        if source is None:
-            return super().get_code(fullname)
-        lines = [f"{line}\n" for line in decode_source(source).split("\n")]
-        linecache.cache[self.path] = len(source), None, lines, self.path  # without a time, Python never reloads it
-        return compile(source, self.path, "exec", dont_inherit=True)
+
+def share_alias(file: Path) -> str:
+    """A module name for a file whose own name is taken. This process and its children can import it from now on.
+
+    The file's folder must be on Python's path.
+    """
+    install_alias_finder()
+    if SITE_FOLDER not in os.environ.get("PYTHONPATH", "").split(os.pathsep):
+        add_child_variables(os.environ, None)
+        renew_process_pools()
+    return make_alias(str(file))

@@ -12,7 +12,13 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-from minrl.core.code_copy import find_copied_source, get_active_copy, normalize_code_path, read_from_copy
+from minrl.core.code_copy import (
+    find_copied_source,
+    get_active_copy,
+    normalize_code_path,
+    read_from_copy,
+    share_copy_with_children,
+)
 from minrl.core.errors import ConfigError
 from minrl.sweeps.other_trainers.process import compile_mention
 from minrl.sweeps.planning.command_files import (
@@ -78,6 +84,9 @@ class NamedFiles:
                     self._place_stand_in(name, path, stack)
                 else:
                     from_disk |= {normalize_code_path(path), os.path.realpath(path)}
+            if self.stand_ins:  # Python may also import an edited file, or start it by its own name
+                replaced = [normalize_code_path(self._paths[name]) for name in self.stand_ins]
+                stack.enter_context(share_copy_with_children({file: get_active_copy()[file] for file in replaced}))
             stack.callback(self.check_changes, has_trained=True)
             with read_from_copy({file: text for file, text in get_active_copy().items() if file not in from_disk}):
                 yield

@@ -21,11 +21,11 @@ from minrl.core.values import join_truncated
 from minrl.sweeps.planning.command_files import find_files_of_all_commands, is_code
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.trunks import list_trunks_recursively
-from minrl.trainer.custom_code.dependencies import list_custom_source_files, modules_loaded_from
+from minrl.trainer.custom_code.dependencies import modules_loaded_from
 from minrl.trainer.custom_code.file_hashes import hash_files
+from minrl.trainer.custom_code.frozen_code import list_both_paths, list_module_files, list_modules_and_scripts
 from minrl.trainer.custom_code.loading import get_code_search_folder
-from minrl.trainer.custom_code.trial_hashes import has_custom_code, is_site_packages_or_stdlib
+from minrl.trainer.custom_code.trial_hashes import is_site_packages_or_stdlib
 from minrl.trainer.records.copy_rules import find_private_files, find_secret_files
 from minrl.trainer.records.input_hashes import clear_code_caches, hash_trial_data, hash_trial_modules
 
@@ -40,7 +40,7 @@ def attach_code(trials: Sequence[PlannedTrial], sweep_file: Path, has_storage: b
     for trial in trials:
         cell = trial.identity.point
         if cell not in files_by_cell or trial.config.program.command:  # a command may name a file for each seed
-            files_by_cell[cell] = list_code_files(trial.config, trial.identity.variant)
+            files_by_cell[cell] = list_copied_files(trial.config, trial.identity.variant)
         files_by_trial.append(files_by_cell[cell])
     new_files = {file for files in files_by_trial for file in files if find_copied_source(file) is None}
     private = set()
@@ -87,12 +87,14 @@ def hash_uncopied_inputs(trial: PlannedTrial) -> dict[str, str]:
 
 def list_code_files(config: TrialConfig, variant: str) -> list[Path]:
     """The scripts of a custom trainer, or the custom modules of a trial and of its trunks. A link has both paths."""
-    if config.program.command is not None:
-        files = list(filter(is_code, find_files_of_all_commands(config, variant).values()))
-    else:
-        configs = (config, *(trunk.config for trunk in list_trunks_recursively(config)))
-        files = [file for custom in filter(has_custom_code, configs) for file in list_custom_source_files(custom)]
-    return sorted({Path(path) for file in files for path in (normalize_code_path(file), os.path.realpath(file))})
+    if config.program.command is None:
+        return list_module_files(config)
+    return list_both_paths(filter(is_code, find_files_of_all_commands(config, variant).values()))
+
+
+def list_copied_files(config: TrialConfig, variant: str) -> list[Path]:
+    """`list_code_files`, and the scripts that custom modules may start, which are not part of the trial's recipe."""
+    return list_modules_and_scripts(config) if config.program.command is None else list_code_files(config, variant)
 
 
 @contextmanager

@@ -24,6 +24,7 @@ from minrl.sweeps.storage.trial import SyncedTrialStorage, TrialStorage
 from minrl.trainer.config import ResourcesConfig, TrialConfig, needs_base_training
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.config.trunks import NO_FORKS, ForkPlan, list_trunks_recursively
+from minrl.trainer.custom_code.frozen_code import freeze_custom_code
 from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.custom_code.stop_signals import StopSignalInterrupt
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
@@ -288,6 +289,7 @@ class TrialRunner:
             from minrl.trainer.custom_code.isolation import reset_custom_modules
 
             reset_custom_modules(self._job.config)  # before the next line imports a custom task
+            self._code.enter_context(freeze_custom_code(self._job.config))  # secret files have no submitted copy
         if self._job.config.program.command is None:  # a custom trainer may write the files that it names
             check_inputs_unchanged(self._job.config, self._job.inputs)
         if self._job.source is not None and not self._is_only_evaluated():

@@ -16,6 +16,7 @@ from minrl.trainer.algorithm import COMPARES_RESPONSES_ATTR, NEEDS_GREEDY_ATTR, 
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.preset_files import list_presets
 from minrl.trainer.custom_code.loading import import_custom_object
+from minrl.trainer.custom_code.signatures import read_signature
 from minrl.trainer.rollout import Group
 
 log = logging.getLogger(__name__)
@@ -157,7 +158,7 @@ def bind_function_params(
     label = f"{setting}={name}"
     if not callable(function) or inspect.isclass(function):
         raise ConfigError(f"{label} is not a function")
-    parameters = list(inspect.signature(function).parameters.values())
+    parameters = list(read_signature(function).parameters.values())
     if not parameters or parameters[0].kind not in (parameters[0].POSITIONAL_ONLY, parameters[0].POSITIONAL_OR_KEYWORD):
         raise ConfigError(f"{label} takes no inputs: its first parameter must be {_INPUT_DESCRIPTIONS[setting]}")
     by_name = {

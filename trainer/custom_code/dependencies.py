@@ -117,7 +117,7 @@ def _find_sources_and_helpers(module: str, file: Path) -> tuple[dict[str, Path],
     try:
         sources = _cached_source_files(name, file, file_mtime_and_size(file))
         return sources, {} if is_site_packages_or_stdlib(root) else _find_helper_modules(
-            sources, [root, *_local_folders()]
+            sources, [root, *list_local_folders()]
         )
     except (SyntaxError, ValueError, OSError) as error:
         raise ConfigError(f"module {module}: a source that it imports cannot be read: {error}") from error
@@ -141,7 +141,7 @@ def _is_minrl(module: str, folder: Path) -> bool:
     return package == "minrl" or (package in PACKAGES and folder.resolve() == OWN.parent.resolve())
 
 
-def _local_folders() -> list[Path]:
+def list_local_folders() -> list[Path]:
     from_pythonpath = [
         folder
         for folder in pythonpath_folders()

@@ -14,6 +14,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code.concurrent_calls import is_async
 from minrl.trainer.custom_code.loading import import_custom_object
+from minrl.trainer.custom_code.signatures import read_signature
 from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER, has_parameter
 from minrl.trainer.rollout import Episode, Problem
 
@@ -74,7 +75,7 @@ class EnvironmentClass:
 
     def _list_parameters(self, name: str) -> list[inspect.Parameter]:
         """The parameters of a method, without `self`."""
-        parameters = list(inspect.signature(getattr(self.cls, name)).parameters.values())
+        parameters = list(read_signature(getattr(self.cls, name)).parameters.values())
         return parameters[1:] if inspect.isfunction(inspect.getattr_static(self.cls, name)) else parameters
 
     def _forward(self, name: str) -> Callable[..., Any]:
@@ -91,7 +92,7 @@ class EnvironmentClass:
         if not takes_episode:
             parameters.append(inspect.Parameter(EPISODE_PARAMETER, inspect.Parameter.KEYWORD_ONLY))
         parameters.sort(key=lambda parameter: parameter.kind)
-        vars(call)["__signature__"] = inspect.signature(method).replace(parameters=parameters)
+        vars(call)["__signature__"] = read_signature(method).replace(parameters=parameters)
         vars(call).setdefault("threaded", self._is_threaded(name))
         return call
 
@@ -108,7 +109,7 @@ def load_environment_class(config: TaskConfig) -> EnvironmentClass | None:
         raise ConfigError(f"{setting} has start_episode, which is a method of tasks: rename it to reset")
     params = {name: value for name, value in config.tool_params.items() if has_parameter(cls, name)}
     try:
-        inspect.signature(cls).bind(**params)
+        read_signature(cls).bind(**params)
     except TypeError as error:
         raise ConfigError(f"{setting} cannot be created ({error}): set task.tool_params.NAME=VALUE") from error
     return EnvironmentClass(cls, setting, params)

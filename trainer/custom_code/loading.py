@@ -6,7 +6,6 @@ here call the text before the colon `module`, also if it is a file. Errors and e
 
 from __future__ import annotations
 
-import hashlib
 import importlib
 import importlib.util
 import os
@@ -21,11 +20,8 @@ from textwrap import shorten
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
-from minrl.core.code_copy import (
-    CopyLoader,
-    read_source,
-    source_exists,
-)
+from minrl.core.code_copy import read_source, share_alias, source_exists
+from minrl.core.copy_importer import SITE_FOLDER
 from minrl.core.errors import ConfigError, DivergedError, MachineError, RankDiedError, did_you_mean
 from minrl.core.files import is_module_name, parse_user_path
 from minrl.core.package import OWN, own_module
@@ -128,7 +124,8 @@ def is_on_pythonpath(module: str) -> bool:
 
 
 def pythonpath_folders() -> list[Path]:
-    return [Path(folder) for folder in os.environ.get("PYTHONPATH", "").split(os.pathsep) if folder]
+    folders = os.environ.get("PYTHONPATH", "").split(os.pathsep)
+    return [Path(folder) for folder in folders if folder not in ("", SITE_FOLDER)]
 
 
 def find_module_file(module: str, folder: Path) -> Path | None:
@@ -250,18 +247,7 @@ def _import_file(path: str, file: Path) -> ModuleType:
         return importlib.import_module(name)
     if "." in name:
         raise ImportError(f"its package is hidden by {hidden_by}")
-    name = f"{name}_{hashlib.sha256(bytes(file)).hexdigest()[:8]}"
-    if name not in sys.modules:
-        spec = importlib.util.spec_from_file_location(name, file, loader=CopyLoader(name, str(file)))
-        assert spec is not None
-        assert spec.loader is not None
-        module = sys.modules[name] = importlib.util.module_from_spec(spec)  # dataclasses and pickle look it up
-        try:
-            spec.loader.exec_module(module)
-        except BaseException:
-            del sys.modules[name]
-            raise
-    return sys.modules[name]
+    return importlib.import_module(share_alias(file))
 
 
 def find_shadowing_module(package: str, folder: Path) -> str | None:

@@ -1,7 +1,6 @@
 """Reads the defaults of the parameters that settings give to functions and tasks."""
 
 import ast
-import inspect
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
@@ -11,6 +10,7 @@ from minrl.core.package import own_module
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.schema import custom_function_names
 from minrl.trainer.custom_code.loading import list_reward_and_tool_names, resolve_module_and_file
+from minrl.trainer.custom_code.signatures import read_signature
 from minrl.trainer.custom_code.source_hashes import parse_python_file
 from minrl.trainer.custom_code.task_loading import import_task_class
 
@@ -28,7 +28,7 @@ def read_parameter_defaults(config: TrialConfig) -> dict[str, Any]:
         for parameter, default in _iter_literal_defaults(name):
             found.setdefault(f"{section}.{parameter}", []).append(default)
     with suppress(TypeError, ValueError):  # it has no signature, and the check of the task reports why
-        for parameter, declared in inspect.signature(import_task_class(config.task.name)).parameters.items():
+        for parameter, declared in read_signature(import_task_class(config.task.name)).parameters.items():
             found[f"task.params.{parameter}"] = [declared.default]
     return {
         key: first
@@ -46,7 +46,7 @@ def may_take_parameter(config: TrialConfig, key: str) -> bool:
     parameter = name.removeprefix(".").partition(".")[0]
     try:
         if section == "task.":
-            declared = inspect.signature(import_task_class(config.task.name)).parameters
+            declared = read_signature(import_task_class(config.task.name)).parameters
             takes_any = any(each.kind is each.VAR_KEYWORD for each in declared.values())
             return not parameter or parameter in declared or takes_any
         if section not in ("algorithm.step_", "algorithm.advantage_", "algorithm.loss_"):

@@ -33,6 +33,7 @@ from minrl.trainer.custom_code.concurrent_calls import is_async, run_in_event_lo
 from minrl.trainer.custom_code.environment_class import load_environment_class
 from minrl.trainer.custom_code.loading import import_attribute, import_custom_object, wrap_custom_code_errors
 from minrl.trainer.custom_code.open_episodes import close_ungraded_episodes
+from minrl.trainer.custom_code.signatures import read_signature
 from minrl.trainer.custom_code.task_protocols import BatchVerifier, CleaningTask, Task
 
 ENTRY_POINT_GROUP = "minrl.tasks"
@@ -133,7 +134,7 @@ def _declared_parameters(name: str, attribute: str, example: str) -> tuple[str, 
         raise ConfigError(
             f"task.name={name}: its {attribute} must list names of parameters, as {attribute} = {example}"
         )
-    parameters = inspect.signature(factory).parameters if declared else {}
+    parameters = read_signature(factory).parameters if declared else {}
     takes_any = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
     unknown = [key for key in declared if key not in parameters and not takes_any]
     if unknown:
@@ -208,7 +209,7 @@ def _import_custom_task(name: str) -> Any:
 
 
 def _check_task_params(config: TaskConfig, factory: Any) -> None:
-    parameters = inspect.signature(factory).parameters
+    parameters = read_signature(factory).parameters
     if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values()):
         return
     for key in config.params:

@@ -1,9 +1,9 @@
 """The methods that a task must have, and those that it may have."""
 
-import inspect
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol, runtime_checkable
 
+from minrl.trainer.custom_code.signatures import read_signature
 from minrl.trainer.rollout import Graded, Problem, Verdict
 
 EPISODE_PARAMETER = "episode"  # a parameter of custom code with this name gets the `Episode`
@@ -122,6 +122,6 @@ class TaskWithColumns(Protocol):
 def has_parameter(function: Callable[..., Any], parameter: str) -> bool:
     """Whether a function has a parameter with this name."""
     try:
-        return parameter in inspect.signature(function).parameters
+        return parameter in read_signature(function).parameters
     except ValueError:  # some built-in functions have no signature
         return False

@@ -2,16 +2,18 @@
 
 import inspect
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from copy import deepcopy
 from dataclasses import dataclass, field
 from functools import cached_property, partial
-from typing import Any, Protocol, get_type_hints, runtime_checkable
+from typing import Any, Protocol, runtime_checkable
 
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code.environment_class import load_environment_class
 from minrl.trainer.custom_code.loading import import_custom_object, split_function_names
 from minrl.trainer.custom_code.return_values import truncate_for_message
+from minrl.trainer.custom_code.signatures import evaluate_hint, read_signature
 from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER, has_parameter
 from minrl.trainer.rollout import Episode
 
@@ -50,7 +52,12 @@ class Tool:
 
         try:
             return dict(get_json_schema(self._hide_parameters()))
-        except (DocstringParsingException, TypeHintParsingException, NameError, TypeError, ValueError) as error:
+        except NameError as error:
+            raise ConfigError(
+                f"the tool {self.name} cannot be described to the model, because a type hint of its arguments uses "
+                f"{error.name}, which is not defined: import it outside of `if TYPE_CHECKING`"
+            ) from error
+        except (DocstringParsingException, TypeHintParsingException, TypeError, ValueError) as error:
             raise ConfigError(
                 f"the tool {self.name} cannot be described to the model ({error}): give each argument a type hint, and "
                 "a line under Args: in the docstring"
@@ -66,15 +73,16 @@ class Tool:
             *self.params,
             *(self.function.keywords if isinstance(self.function, partial) else ()),
         }
-        signature = inspect.signature(self.function)
+        signature = read_signature(self.function)
         parameters = [parameter for name, parameter in signature.parameters.items() if name not in hidden]
-        original = _unwrap_partial(self.function)
-        shown = {"return", *(parameter.name for parameter in parameters)}
         visible.__name__ = self.name
         visible.__doc__ = self.function.__doc__
-        visible.__annotations__ = {name: hint for name, hint in original.__annotations__.items() if name in shown}
-        namespace = getattr(inspect.unwrap(original), "__globals__", {})
-        visible.__annotations__ = get_type_hints(visible, namespace, {"Episode": Episode})
+        evaluate = partial(evaluate_hint, function=_unwrap_partial(self.function), names={"Episode": Episode})
+        hinted = [parameter for parameter in parameters if parameter.annotation is not parameter.empty]
+        visible.__annotations__ = {parameter.name: evaluate(parameter.annotation) for parameter in hinted}
+        if signature.return_annotation is not signature.empty:
+            with suppress(NameError):  # the model does not need to know what the tool returns
+                visible.__annotations__["return"] = evaluate(signature.return_annotation)
         vars(visible)["__signature__"] = signature.replace(parameters=parameters)
         return visible
 
@@ -129,7 +137,7 @@ def list_task_tools(task: object) -> Sequence[Callable[..., Any]]:
 def _list_keywords(function: Callable[..., Any]) -> list[str]:
     """The parameters that `task.tool_params` can set."""
     kinds = (inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY)
-    parameters = inspect.signature(function).parameters
+    parameters = read_signature(function).parameters
     return [name for name, parameter in parameters.items() if parameter.kind in kinds and name != EPISODE_PARAMETER]
 
 

@@ -1,6 +1,5 @@
 """The optimizers that `optim.optimizer` names. Each is a function of the trained parameters, as a custom one is."""
 
-import inspect
 import math
 import re
 from collections.abc import Callable, Mapping, Sequence
@@ -14,6 +13,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm.custom_functions import CustomFunction, bind_function_params, load_custom_function
 from minrl.trainer.config import OptimConfig
 from minrl.trainer.custom_code.loading import add_location_to_errors
+from minrl.trainer.custom_code.signatures import read_signature
 
 NamedParameters = Sequence[tuple[str, Parameter]]
 _LAYER_INDEX = re.compile(r"\.\d+\.")
@@ -105,7 +105,7 @@ class CombinedOptimizer:
 
 def _sets_learning_rate(optimizer: Optimizer, function: CustomFunction) -> bool:
     """Whether the function has chosen a learning rate, and not left it to the optimizer's class."""
-    parameter = inspect.signature(type(optimizer)).parameters.get("lr")
+    parameter = read_signature(type(optimizer)).parameters.get("lr")
     default = None if parameter is None else parameter.default
     constants = getattr(getattr(function.function, "__code__", None), "co_consts", ())
     return default in constants or any(group.get("lr") != default for group in optimizer.param_groups)

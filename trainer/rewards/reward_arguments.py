@@ -22,6 +22,7 @@ from typing import Any, Protocol, runtime_checkable
 
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.notes import print_note_once
+from minrl.trainer.custom_code.signatures import read_signature
 from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER
 from minrl.trainer.rollout import Episode, PlayedTurn, Problem, Rollout
 
@@ -108,7 +109,7 @@ class RewardFunction:
     @cached_property
     def _parameters(self) -> Sequence[inspect.Parameter]:
         try:
-            return list(inspect.signature(self.function).parameters.values())
+            return list(read_signature(self.function).parameters.values())
         except ValueError:  # some built-in functions have no signature
             return []
 

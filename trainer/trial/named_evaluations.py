@@ -19,6 +19,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import TrialConfig, needs_base_training
 from minrl.trainer.config.machine import check_models_available
 from minrl.trainer.config.sampling import with_greedy_evaluation
+from minrl.trainer.custom_code.frozen_code import freeze_custom_code
 from minrl.trainer.custom_code.isolation import reset_custom_modules
 from minrl.trainer.custom_code.stop_signals import confirm_custom_results
 from minrl.trainer.custom_code.task_loading import close_task, load_task
@@ -97,10 +98,17 @@ def run_named_evaluations(
 def evaluate_trial(record: TrialRecord, evaluation: NamedEvaluation, step: int, bases_dir: Path) -> None:
     """Evaluates the policies that the trial has saved after `step`, as `trainer.trial.finish` would have done."""
     config = apply_evaluation_settings(record.config(), evaluation.settings)
+    reset_custom_modules(config)
+    with freeze_custom_code(config):  # an evaluation that names code has no submitted copy of it
+        check_inputs_unchanged(config, evaluation.inputs)
+        _evaluate_and_save(record, evaluation, config, step, bases_dir)
+
+
+def _evaluate_and_save(
+    record: TrialRecord, evaluation: NamedEvaluation, config: TrialConfig, step: int, bases_dir: Path
+) -> None:
     size, power = final_evaluation_size(config), read_average_power(record)
     assert size is not None
-    reset_custom_modules(config)
-    check_inputs_unchanged(config, evaluation.inputs)
     torch.set_num_threads(config.engine.threads)
     last = _plan_last_policy(record, evaluation, config, bases_dir)
     scored = last

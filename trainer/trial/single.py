@@ -26,6 +26,7 @@ from minrl.trainer.config.schema import START_FROM_KEY
 from minrl.trainer.config.setting_warnings import list_setting_warnings
 from minrl.trainer.config.trunks import embed_trunk_configs, list_trunks_recursively
 from minrl.trainer.config.unused_settings import UNUSED_BY_TRAIN, find_unused_settings, warn_unused_overrides
+from minrl.trainer.custom_code.frozen_code import freeze_custom_code
 from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
 from minrl.trainer.custom_code.stop_signals import forget_stop_signal, record_stop_signal
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
@@ -59,16 +60,17 @@ def train_single_trial(
     config = _resolve_trunks(compose(overrides), runs_dir)
     estimate_share = make_share_estimate(config)
     with hold_gpus("train", config.resources.gpus, config.engine.ranks, estimate_share):  # the checks start CUDA
-        return _check_and_train(config, overrides, name, runs_dir, tracking_uri, offline)
+        if has_custom_code(config):
+            from minrl.trainer.custom_code.isolation import reset_custom_modules  # only here, because it brings torch
+
+            reset_custom_modules(config)  # before the checks import it
+        with freeze_custom_code(config):
+            return _check_and_train(config, overrides, name, runs_dir, tracking_uri, offline)
 
 
 def _check_and_train(
     config: TrialConfig, overrides: list[str], name: str | None, runs_dir: Path, tracking_uri: str | None, offline: bool
 ) -> tuple[Path, int]:
-    if has_custom_code(config):
-        from minrl.trainer.custom_code.isolation import reset_custom_modules  # only here, because it brings torch
-
-        reset_custom_modules(config)  # before the checks import it
     warn_unused_overrides(overrides, {**UNUSED_BY_TRAIN, **find_unused_settings(config)})
     for check in make_local_preflight_checks(runs_dir):  # so that errors are reported before anything is written
         check(config)

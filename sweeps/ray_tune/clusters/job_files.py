@@ -17,7 +17,7 @@ from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.axes import list_axis_values
-from minrl.sweeps.planning.code import list_code_files
+from minrl.sweeps.planning.code import list_copied_files
 from minrl.sweeps.planning.command_files import find_files_of_all_commands, is_code
 from minrl.sweeps.planning.trials import expand_to_trials, format_override
 from minrl.trainer.config.compose import compose
@@ -95,7 +95,7 @@ def _find_needed_files(spec: SweepSpec, options: Sequence[str]) -> Iterator[Path
     too_large = set()
     for trial in expand_to_trials(spec):
         config, variant = trial.config, trial.identity.variant
-        yield from list_code_files(config, variant)
+        yield from list_copied_files(config, variant)
         for name, path in find_files_of_all_commands(config, variant).items():
             if Path(name).is_absolute():
                 continue
@@ -117,7 +117,7 @@ def _find_modules(spec: SweepSpec, options: Sequence[str]) -> Iterator[Path]:
             config = compose([f"scale={spec.scale}", *spec.overrides, *settings, *spec.variants[variant], *axes])
             check_task_code_allowed(config.task, allowed, spec.folder)
             check_algorithm_code_allowed(config, allowed, spec.folder)
-            yield from list_code_files(config, variant)
+            yield from list_copied_files(config, variant)
         except ConfigError:  # it may need a package that only the cluster has, and the job reports any mistake
             yield from _find_modules_by_name(spec)
 

@@ -31,6 +31,7 @@ from minrl.trainer.custom_code.loading import (
 )
 from minrl.trainer.custom_code.open_episodes import OPEN_EPISODES, OpenEpisode, WorkerThread
 from minrl.trainer.custom_code.return_values import truncate_for_message
+from minrl.trainer.custom_code.signatures import read_signature
 from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER, has_parameter
 from minrl.trainer.custom_code.thread_checks import report_alarms_in_threads, watch_output_capture
 from minrl.trainer.custom_code.tools import (
@@ -353,7 +354,7 @@ class EnvironmentRunner:
 
 def _bind_episode(method: Callable[..., Any], episode: Episode) -> partial[Any]:
     """Binds the arguments of a task's method: the episode alone, or the problem and the episode."""
-    if next(iter(inspect.signature(method).parameters)) == EPISODE_PARAMETER:
+    if next(iter(read_signature(method).parameters)) == EPISODE_PARAMETER:
         return partial(method, episode=episode)
     return partial(method, episode.problem, episode=episode)
 

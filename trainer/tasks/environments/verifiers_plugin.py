@@ -11,6 +11,7 @@ This module imports verifiers and nothing of the trainer, because only scripts i
 import importlib
 import inspect
 import sys
+from annotationlib import Format
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -270,7 +271,8 @@ def _overrides_method(task: vf.Task, name: str) -> bool:
 
 
 def _needs_runtime(function: Callable[..., Any]) -> bool:
-    parameter = inspect.signature(function).parameters.get("runtime")
+    # As `read_signature` does, which this file cannot import.
+    parameter = inspect.signature(function, annotation_format=Format.FORWARDREF).parameters.get("runtime")
     return parameter is not None and parameter.default is parameter.empty
 
 
