@@ -28,7 +28,7 @@ _FILE_EVENTS = frozenset({"open", "os.rename", "sqlite3.connect", "exec"})
 _START_EVENTS = frozenset({"subprocess.Popen", "os.system", "_posixsubprocess.fork_exec"})
 _WRITING_FLAGS = os.O_WRONLY | os.O_RDWR | os.O_CREAT
 _MAIN_MODULE = sys.modules.get("__main__")
-_STDLIB_PREFIX = os.path.dirname(os.__file__) + os.sep
+_LIBRARY_PREFIXES = ("<", os.path.dirname(os.__file__) + os.sep, os.path.dirname(os.path.dirname(__file__)) + os.sep)
 
 _importers: list[CopyImporter] = []  # the installed ones; the last is in effect
 _has_audit_hook = False
@@ -205,7 +205,7 @@ def _handle_event(event: str, arguments: tuple[Any, ...]) -> None:
 
 def _is_library(path: str) -> bool:
     is_installed = "/site-packages/" in path or "/dist-packages/" in path
-    return is_installed or "/__pycache__/" in path or path.startswith(("<", _STDLIB_PREFIX))
+    return is_installed or "/__pycache__/" in path or path.startswith(_LIBRARY_PREFIXES)
 
 
 def _make_spec(name: str, file: str) -> ModuleSpec:

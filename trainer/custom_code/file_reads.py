@@ -1,7 +1,7 @@
 """Notices which modules custom code imports and which files it reads, in any thread, with the version of each.
 
-It uses Python's audit events. So it misses other processes, and compiled code except SQLite. Installed packages and
-minrl itself are left out, but editable packages count.
+It uses Python's audit events, also those of the Python processes that custom code starts. So it misses other programs,
+and compiled code except SQLite. Installed packages and minrl itself are left out, but editable packages count.
 """
 
 import os
@@ -15,8 +15,9 @@ from types import FrameType, ModuleType
 from typing import Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
+from minrl.core.code_copy import ChildAccess, find_copied_source, take_child_accesses
 from minrl.core.package import OWN
-from minrl.trainer.custom_code.file_versions import FileStamp, read_file_stamp, read_file_version
+from minrl.trainer.custom_code.file_versions import FileStamp, hash_content, read_file_stamp, read_file_version
 
 MAX_FILES = 5000  # recorded for each module
 _EVENTS = frozenset({"open", "sqlite3.connect", "os.rename", "exec"})
@@ -56,6 +57,9 @@ def import_recorded(importer: Callable[[], ModuleType]) -> ModuleType:
 def list_loaded_files() -> dict[str, FileRead]:
     """The custom modules of this process and the files that they have read, by path. Their outputs are left out."""
     imported = {getattr(module, "__dict__", {}).get("__file__") for module in sys.modules.copy().values()}
+    if parent := next((module for module in recorded_reads.copy() if module in imported), None):
+        for access in take_child_accesses():
+            _record_child_access(recorded_reads[parent], access)
     reads = (
         read for module, files in recorded_reads.copy().items() if module in imported for read in files.copy().items()
     )
@@ -83,17 +87,40 @@ def _record_event(event: str, arguments: tuple[Any, ...], frame: FrameType) -> N
     if name.endswith(".pyc") or _is_library(name) or (module := _find_custom_caller(frame)) is None:
         return
     is_database = event == "sqlite3.connect"
-    path = os.path.abspath(unquote(urlsplit(name).path) if is_database and name.startswith("file:") else name)
-    is_system = path.startswith(_SYSTEM_FOLDERS) and not path.startswith(os.getcwd() + os.sep)
-    if is_system or os.path.basename(path).startswith("."):
+    if (path := _find_recorded_path(name, is_database)) is None:
         return
     if event == "os.rename" or (not os.path.exists(path) if is_database else _opens_for_writing(arguments[2])):
-        _written[path] = None
-        _written.move_to_end(path)
-        if len(_written) > MAX_FILES:
-            _written.popitem(last=False)
+        _record_write(path)
     elif path not in _written:
         _record_read(recorded_reads[module], path, is_database)
+
+
+def _record_child_access(reads: dict[str, FileRead], access: ChildAccess) -> None:
+    is_database = access.kind == "database"
+    if _is_library(access.path) or (path := _find_recorded_path(access.path, is_database)) is None:
+        return
+    if access.kind == "write" or (access.stamp is None and access.path == path and is_database):
+        _record_write(path)
+    elif path in _written:
+        return
+    elif is_database or access.stamp == read_file_stamp(path) or find_copied_source(path) is not None:
+        _record_read(reads, path, is_database)
+    elif access.stamp is not None and path not in reads and os.path.isfile(path):  # the version that it read is gone
+        reads[path] = FileRead(hash_content(repr(access.stamp).encode()), access.stamp)
+
+
+def _find_recorded_path(name: str, is_database: bool) -> str | None:
+    """The absolute path; None for a hidden file, or one of the system."""
+    path = os.path.abspath(unquote(urlsplit(name).path) if is_database and name.startswith("file:") else name)
+    is_system = path.startswith(_SYSTEM_FOLDERS) and not path.startswith(os.getcwd() + os.sep)
+    return None if is_system or os.path.basename(path).startswith(".") else path
+
+
+def _record_write(path: str) -> None:
+    _written[path] = None
+    _written.move_to_end(path)
+    if len(_written) > MAX_FILES:
+        _written.popitem(last=False)
 
 
 def _opens_for_writing(flags: int) -> bool:

@@ -12,6 +12,8 @@ import pytest
 from minrl.core.code_copy import import_from_copy, take_child_accesses
 from minrl.sweeps.planning.code import list_copied_files, run_from_copy
 from minrl.trainer.config.compose import compose
+from minrl.trainer.custom_code.file_reads import list_loaded_files
+from minrl.trainer.custom_code.file_versions import read_file_version
 from minrl.trainer.custom_code.frozen_code import freeze_custom_code
 from minrl.trainer.custom_code.loading import import_custom_object
 from tests.in_process import own_modules
@@ -178,6 +180,17 @@ def test_children_report_what_the_copied_code_uses_but_not_what_other_code_does(
         accesses = {(access.kind, os.path.relpath(access.path)) for access in take_child_accesses()}
         assert take_child_accesses() == []
     assert accesses == {("read", "main.py"), ("read", "late.py"), ("read", "table.txt"), ("write", "out.txt")}
+
+
+def test_the_origin_gets_the_version_of_each_file_that_a_child_has_read():
+    reads = "import marks; open('out.txt', 'w'); [open(name) for name in ('out.txt', 'same.txt', 'edited.txt')]"
+    write({"grader.py": GRADER.replace("import marks", reads), "same.txt": "", "edited.txt": "VERSION_1", **FILES})
+    with run_from_copy(submit("grader.py")):
+        load("grader.py")("spawn")
+        edit(["edited.txt"])
+        versions = {os.path.relpath(path): read.version for path, read in list_loaded_files().items()}
+    assert versions.keys() == {"grader.py", "marks.py", "same.txt", "edited.txt"}
+    assert [name for name in versions if versions[name] != read_file_version(name)] == ["edited.txt"]
 
 
 def test_no_copy_stays_in_the_temporary_folder(tmp_path, monkeypatch):
