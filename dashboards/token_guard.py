@@ -15,6 +15,7 @@ from starlette.responses import HTMLResponse, PlainTextResponse, RedirectRespons
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from minrl.core.files import atomic_path, cache_folder
+from minrl.core.locks import hold_file_lock
 
 TOKEN_FILE = "server_token"  # in the user's cache folder
 COOKIE_SECONDS = 30 * 24 * 3600
@@ -43,14 +44,23 @@ def read_or_create_token() -> str:
         return token
     file = folder / TOKEN_FILE
     try:
-        if file.exists() and _is_private(file) and re.fullmatch(rb"\w{32,}", kept := file.read_bytes().strip()):
-            return kept.decode()
-        with atomic_path(file) as temporary:
-            temporary.touch(0o600)
-            temporary.write_text(token)
+        if (kept := _read_token(file)) is not None:  # also from a folder that cannot be written
+            return kept
+        with hold_file_lock(file.with_name(f".{file.name}.lock")):  # another server may start at the same time
+            if (kept := _read_token(file)) is not None:
+                return kept
+            with atomic_path(file) as temporary:
+                temporary.touch(0o600)
+                temporary.write_text(token)
     except OSError as error:
         log.warning("the token is only valid until this server ends: %s cannot be written (%s)", file, error.strerror)
     return token
+
+
+def _read_token(file: Path) -> str | None:
+    """None unless the file has a token that only this user can read."""
+    content = file.read_bytes().strip() if file.exists() and _is_private(file) else b""
+    return content.decode() if re.fullmatch(rb"\w{32,}", content) else None
 
 
 def _is_private(file: Path) -> bool:

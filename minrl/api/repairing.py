@@ -28,6 +28,7 @@ def run_doctor(
     """Prints each fault with its repair, and applies it with `fix`. Returns 1 if a fault is left, and otherwise 0.
 
     remove_retired_of, remove_weights_of: names of sweeps. variants: the only ones that lose their weights.
+    A removal without `fix` looks for no faults, and returns 0.
     """
 
     if not folder.is_dir():
@@ -37,7 +38,10 @@ def run_doctor(
     console = open_console()
     if remove_weights_of is not None:
         _remove_weights(remove_weights_of, folder, variants)
-    _report_retired_trials(folder, remove_retired_of)
+    _remove_retired_trials(folder, remove_retired_of)
+    if (remove_weights_of is not None or remove_retired_of) and not fix:
+        return 0
+    _report_retired_trials(folder)
     num_left = num_repaired = num_repairable = 0
     for fault in chain(find_file_faults(folder), collect_faults(folder, find_mlflow_faults(folder, tracking_uri))):
         failure = repair_fault(fault) if fix else fault.remedy
@@ -61,13 +65,16 @@ def _remove_weights(sweep: str, runs_dir: Path, variants: list[str]) -> None:
     open_console().print(f"{text} ({decimal(removed.size)}){skipped}", soft_wrap=True)
 
 
-def _report_retired_trials(runs_dir: Path, sweeps_to_clean: list[str]) -> None:
-
+def _remove_retired_trials(runs_dir: Path, sweeps_to_clean: list[str]) -> None:
     console = open_console(soft_wrap=True)
     for sweep in [require_sweep(name, runs_dir) for name in sweeps_to_clean]:
         removed = remove_retired_trials(sweep, runs_dir)
         size = decimal(sum(trial.size for trial in removed))
         console.print(f"{sweep}: removed {pluralize(len(removed), 'retired trial')} ({size})")
+
+
+def _report_retired_trials(runs_dir: Path) -> None:
+    console = open_console(soft_wrap=True)
     for sweep, trials in list_retired_trials(runs_dir).items():
         size = decimal(sum(trial.size for trial in trials))
         command = format_cli_command(f"doctor --remove-retired {sweep}", runs_dir)

@@ -41,6 +41,9 @@ def doctor_command(
     Also lists retired trials, which a sweep file no longer has. They are no
     problem, and --fix keeps them.
 
+    --remove-weights and --remove-retired work on a full disk. Without --fix,
+    they check no files.
+
     Exit codes: 0 no problems left, 1 problems found.
     """
     from minrl.api.repairing import run_doctor

@@ -5,7 +5,7 @@ import os
 import socket
 import time
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 from typing import IO
@@ -13,11 +13,12 @@ from typing import IO
 from rich.console import Console
 
 from minrl.core.errors import ConfigError
+from minrl.core.full_disk import skip_without_space
 from minrl.core.locks import hold_file_lock, is_locked, own_file
 from minrl.core.repeater import PeriodicThread
 from minrl.core.slurm import read_current_attempt
 from minrl.sweeps.storage.presence import list_live_workers
-from minrl.sweeps.storage.shared_folder import WORKERS_DIR, SharedFolder
+from minrl.sweeps.storage.shared_folder import SUBMIT_LOCK_FILE, WORKERS_DIR, SharedFolder
 from minrl.sweeps.storage.slurm_jobs import (
     has_queued_jobs,
 )
@@ -25,9 +26,8 @@ from minrl.sweeps.storage.stopping import STOP_ALL, STOP_FILE, StopRequest, is_r
 from minrl.trainer.records.owner import HEARTBEAT_S, HEARTBEAT_TIMEOUT_S
 
 SWEEP_LOCK_FILE = ".lock"  # in the sweep's folder; contains the process that holds it
-SUBMIT_LOCK_FILE = ".submit.lock"  # next to it
-DRIVER_MARK = "driver"  # in the first file, unless the process repairs or evaluates trials
-JOB_MARK = "job="  # in the first file, before the attempt of its Slurm job
+DRIVER_MARK = "driver"  # in that file, unless the process repairs or evaluates trials
+JOB_MARK = "job="  # in that file, before the attempt of its Slurm job
 RUNNER_POLL_S = 0.5
 
 
@@ -37,23 +37,26 @@ class SweepRunningError(ConfigError):
 
 @contextmanager
 def lock_sweep(sweep_dir: Path, is_driver: bool = False) -> Iterator[None]:
-    """Allows one process to write a sweep's trials. The operating system releases the lock when the process ends."""
+    """Allows one process to write a sweep's trials. The operating system releases the lock when the process ends.
+
+    Only a driver needs free space for this, because other commands must be able to find it.
+    """
+    allow_full_disk = nullcontext if is_driver else skip_without_space
+    marks = [DRIVER_MARK if is_driver else ""]
+    if (attempt := read_current_attempt()) is not None:
+        marks.append(f"{JOB_MARK}{attempt.name}")
     with ExitStack() as stack:
         try:
-            file = stack.enter_context(own_file(sweep_dir / SWEEP_LOCK_FILE))
+            with allow_full_disk():  # if not even the file can be created, no process holds it
+                file = stack.enter_context(own_file(sweep_dir / SWEEP_LOCK_FILE))
+                file.truncate(0)
+                stack.callback(file.truncate, 0)
+                os.write(file.fileno(), " ".join([str(os.getpid()), socket.gethostname(), *marks]).encode())
         except BlockingIOError:
             holder = "`minrl work`" if list_live_workers(SharedFolder(sweep_dir)) else "another `minrl sweep`"
             raise SweepRunningError(f"{sweep_dir} is being run by {holder}: wait for it, or stop it first") from None
-        file.truncate(0)
-        file.write(f"{os.getpid()} {socket.gethostname()} {DRIVER_MARK if is_driver else ''}")
-        if (attempt := read_current_attempt()) is not None:
-            file.write(f" {JOB_MARK}{attempt.name}")
-        file.flush()
-        try:
-            with PeriodicThread(partial(_send_heartbeat, sweep_dir), HEARTBEAT_S, "heartbeat of the sweep's lock"):
-                yield
-        finally:
-            file.truncate(0)
+        with PeriodicThread(partial(_send_heartbeat, sweep_dir), HEARTBEAT_S, "heartbeat of the sweep's lock"):
+            yield
 
 
 def _send_heartbeat(sweep_dir: Path) -> None:

@@ -17,6 +17,7 @@ from uuid import uuid4
 
 from minrl.core.errors import ConfigError, MachineError
 from minrl.core.files import read_bytes, read_json, write_json
+from minrl.core.full_disk import skip_without_space
 from minrl.core.repeater import PeriodicThread
 from minrl.sweeps.planning.ledger import RECORDS_ONLY_FILE, require_sweep
 from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder, get_object_mtime
@@ -25,6 +26,7 @@ from minrl.sweeps.storage.sync import LOCAL_ONLY_FOLDERS, SYNC_INTERVAL_S, is_re
 from minrl.trainer.records.plan import PLAN_FILE, SUBMISSIONS_DIR
 
 WORKERS_DIR = ".workers"  # has a folder for each worker
+SUBMIT_LOCK_FILE = ".submit.lock"  # is empty, unless `slurm_jobs.record_stop` has found the disk full
 MTIME_TOLERANCE_S = 1.0  # of times in object storage
 
 log = logging.getLogger(__name__)
@@ -91,7 +93,7 @@ class SharedFolder:
 
         An NFS client then looks at the folder again. New files may otherwise be missing for a minute.
         """
-        with NamedTemporaryFile(dir=self.path, prefix="."):
+        with skip_without_space(), NamedTemporaryFile(dir=self.path, prefix="."):
             pass
 
     @contextmanager

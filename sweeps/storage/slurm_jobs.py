@@ -15,6 +15,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from minrl.core.full_disk import is_lack_of_space
 from minrl.core.slurm import (
     USER_PATIENCE_S,
     JobAttempt,
@@ -30,7 +31,8 @@ from minrl.core.values import join_truncated
 from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
 from minrl.sweeps.planning.submissions import SUBMISSION_KEY, read_submissions
 from minrl.sweeps.planning.trials import read_plan
-from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.shared_folder import SUBMIT_LOCK_FILE, SharedFolder
+from minrl.trainer.records.plan import parse_submission_number
 
 SLURM_DIR = ".slurm"  # in the sweep's folder
 SCRIPTS_DIR = f"{SLURM_DIR}/scripts"
@@ -175,13 +177,27 @@ def list_job_scripts(sweep_dir: Path) -> list[Path]:
 
 
 def record_stop(shared: SharedFolder) -> None:
-    """Keeps jobs that start later from training, until the sweep has a newer submission."""
-    (shared.path / STOP_RECORD).parent.mkdir(parents=True, exist_ok=True)
-    shared.write(STOP_RECORD, {SUBMISSION_KEY: read_submission_name(shared), "at": time.time()})
+    """Keeps jobs that start later from training, until the sweep has a newer submission.
+
+    On a full disk, the size of `SUBMIT_LOCK_FILE` names the submission instead, and its time is that of the stop.
+    """
+    try:
+        (shared.path / STOP_RECORD).parent.mkdir(parents=True, exist_ok=True)
+        shared.write(STOP_RECORD, {SUBMISSION_KEY: read_submission_name(shared), "at": time.time()})
+    except OSError as error:
+        if not is_lack_of_space(error):
+            raise
+        with suppress(FileNotFoundError):  # it was submitted through object storage, from another machine
+            os.truncate(shared.path / SUBMIT_LOCK_FILE, parse_submission_number(read_submission_name(shared)))
+            os.utime(shared.path / SUBMIT_LOCK_FILE)
 
 
 def read_stop_time(shared: SharedFolder) -> float | None:
     """When the user stopped the newest submission; None if no stop is in force."""
+    with suppress(FileNotFoundError):
+        status = (shared.path / SUBMIT_LOCK_FILE).stat()
+        if status.st_size and status.st_size == parse_submission_number(read_submission_name(shared)):
+            return status.st_mtime
     record = _read_record(shared, STOP_RECORD)
     return float(record["at"]) if record and record[SUBMISSION_KEY] == read_submission_name(shared) else None
 

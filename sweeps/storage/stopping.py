@@ -1,5 +1,6 @@
 """Stops a runner, or one of its jobs. Each request is a line in a file, which the trials read before each step."""
 
+import os
 import signal
 import time
 from collections.abc import Iterator
@@ -7,11 +8,13 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from minrl.core.files import read_bytes
+from minrl.core.full_disk import is_lack_of_space, keep_spares
 from minrl.core.signals import StopSignalHandler
 
 STOP_FILE = ".stop"
 STOP_ALL = "stop"
 CLOSED = "closed"  # the runner is ending, and takes no further submission
+_STOP_GAP = bytes(4096)  # stands for `STOP_ALL` on a full disk. NFS may show a shorter gap while a line is added
 
 
 def read_stop_lines(file: Path) -> list[str]:
@@ -21,15 +24,23 @@ def read_stop_lines(file: Path) -> list[str]:
     file can take up to a minute to appear.
     """
     try:
-        return read_bytes(file).decode().splitlines()
+        content = read_bytes(file)
     except FileNotFoundError:
         return []
+    return content.replace(_STOP_GAP, f"{STOP_ALL}\n".encode(), 1).replace(b"\0", b"").decode().splitlines()
 
 
 def add_stop_line(file: Path, line: str = STOP_ALL) -> None:
-    if line not in read_stop_lines(file):
+    """Adds the line unless the file has it. `STOP_ALL` needs no free space."""
+    if line in read_stop_lines(file):
+        return
+    try:
         with open(file, "a") as lines:
             lines.write(f"{line}\n")
+    except OSError as error:
+        if line != STOP_ALL or not is_lack_of_space(error):
+            raise
+        os.truncate(file, file.stat().st_size + len(_STOP_GAP))
 
 
 def is_sweep_stop_requested(file: Path) -> bool:
@@ -86,11 +97,15 @@ class StopRequest:
 
     @contextmanager
     def fresh_stop_file(self) -> Iterator[None]:
-        """Removes the request of an earlier submission that was killed. Removes that of this one after the block."""
+        """Removes the request of an earlier submission that was killed. Removes that of this one after the block.
+
+        Meanwhile it keeps spare files, with which `minrl stop` can end trials on a full disk.
+        """
         self.file.write_bytes(b"")
         self._owns_file = True
         try:
-            yield
+            with keep_spares(self.file.parent):
+                yield
         finally:
             with suppress(OSError):  # other workers have dismissed this one, or the disk is full
                 self.file.write_text(f"{CLOSED}\n")

@@ -7,8 +7,10 @@ import re
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -107,6 +109,17 @@ def test_the_token_stays_until_its_file_is_deleted_emptied_or_readable_by_others
         )
         change(token_file)
         assert read_or_create_token() != token
+
+
+def test_servers_that_start_at_once_get_one_token(token_file: Path) -> None:
+    barrier = threading.Barrier(8)
+
+    def start(_: int) -> str:
+        barrier.wait()
+        return read_or_create_token()
+
+    with ThreadPoolExecutor(8) as pool:
+        assert set(pool.map(start, range(8))) == {token_file.read_text()}
 
 
 def test_without_a_cache_folder_each_server_has_its_own_token(token_file: Path) -> None:

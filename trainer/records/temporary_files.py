@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from minrl.core.files import TEMPORARY_NAME, get_temporary_path
+from minrl.core.full_disk import skip_without_space
 from minrl.core.processes import is_process_alive
 from minrl.trainer.records.abandoned import ABANDONED_DIR
 
@@ -44,7 +45,9 @@ def remove_leftover_files(folder: Path) -> None:
 
 def remove_folder(folder: Path) -> None:
     """Removes a folder so that a kill leaves only a temporary one, and no half of it."""
-    shutil.rmtree(folder.rename(get_temporary_path(folder)))
+    with skip_without_space():  # the longer name may need a block
+        folder = folder.rename(get_temporary_path(folder))
+    shutil.rmtree(folder)
 
 
 def remove_temporary_path(path: Path) -> None:

@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from minrl.core.errors import ConfigError, DamagedError, did_you_mean
+from minrl.core.full_disk import skip_without_space
 from minrl.core.slurm import SlurmError
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated, pluralize
@@ -134,10 +135,11 @@ def stop_trial(row: TrialRow, reason: str) -> str:
         raise ConfigError(f"{row.name} has ended already: it is {row.state}")
     if row.is_trained:
         raise ConfigError(f"{row.name} is trained, and only its evaluation is left: stop the whole sweep instead")
-    request_stop(row.path, reason)
+    request_stop(row.path, reason, list_runner_folders(SharedFolder(row.path.parent)))
     if row.state is TrialState.running:
         return f"{row.name} stops after its current step"
-    _write_state(TrialRecord(row.path), LifecycleState.stopped, reason)
+    with skip_without_space():  # the request alone keeps it from starting
+        _write_state(TrialRecord(row.path), LifecycleState.stopped, reason)
     return f"{row.name} is stopped: it will not start again"
 
 

@@ -32,7 +32,13 @@ def test_results_stay_without_weights(trained_here: Path, write_spec, minrl, sto
     assert not [*grpo.rglob("*.safetensors"), *grpo.rglob("*.pt")]
     assert (raft / "policy" / "model.safetensors").exists()
 
-    assert minrl("doctor", "--remove-weights", "small")[1].endswith("nothing is wrong\n")
+    other = trained_here / "other" / "plan.json"
+    other.parent.mkdir()
+    other.write_text("corrupted")
+    assert (minrl("doctor", "--remove-weights", "small")[0], minrl("doctor")[0]) == (0, 1)
+    other.unlink()
+    other.parent.rmdir()
+    assert minrl("doctor")[1].endswith("nothing is wrong\n")
     assert "--remove-weights" not in minrl("status", "small")[1]
     assert "2 done before, 0 to run" in minrl("sweep", spec)[1]
     assert minrl("compare", "small", "--json") == before
