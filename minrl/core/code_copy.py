@@ -104,7 +104,7 @@ def import_from_copy(code: CodeCopy) -> Iterator[None]:
 @contextmanager
 def share_copy_with_children(code: CodeCopy) -> Iterator[Path]:
     """Makes Python processes that start within the block import `code`. Yields its private folder."""
-    prefix, pid = f"minrl-code-{socket.gethostname()}-", os.getpid()
+    prefix, pid = f".minrl-code-{socket.gethostname()}-", os.getpid()
     for file in Path(tempfile.gettempdir()).glob(f"{prefix}*/{COPY_FILE}"):  # of processes that were killed
         with suppress(OSError):  # another process has just removed it
             if file.stat().st_uid == os.getuid() and file.stat().st_size and is_locked(file, pid) is False:

@@ -15,7 +15,7 @@ from minrl.core.code_copy import CodeCopy, read_source
 from minrl.core.errors import ConfigError
 from minrl.core.masking import mask_secrets
 from minrl.core.values import format_scalar
-from minrl.sweeps.planning.code import list_code_files, use_kept_code
+from minrl.sweeps.planning.code import list_copied_files, use_kept_code
 from minrl.sweeps.planning.command_files import LABEL_INPUT, describe_label, list_changed_inputs, read_command_inputs
 from minrl.sweeps.planning.edits import ProjectEdits
 from minrl.sweeps.planning.history import StoredTrial
@@ -100,7 +100,7 @@ class TrialComparer:
             submitted = self._load_submitted_code(stored)
             with use_kept_code(trial):
                 present = {
-                    str(file): read_source(file) for file in list_code_files(trial.config, trial.identity.variant)
+                    str(file): read_source(file) for file in list_copied_files(trial.config, trial.identity.variant)
                 }
                 is_chosen_elsewhere = modules_named_in_task_params(trial.config.task)  # by another package
             names = list_names_in_settings(trial.recipe.settings)

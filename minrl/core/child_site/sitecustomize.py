@@ -19,5 +19,10 @@ if hasattr(sys, "addaudithook"):  # since Python 3.8
     _loader.exec_module(_module)
     _module.start_in_child()
 
-_this_module = sys.modules.pop(__name__)  # Python 2 empties a module that has no reference
-__import__(__name__)  # Python ignores the error if there is none
+_this_module = sys.modules.pop(__name__)
+try:
+    __import__(__name__)
+except ImportError as error:
+    if getattr(error, "name", __name__) != __name__:  # the other file has failed
+        raise
+    sys.modules[__name__] = _this_module

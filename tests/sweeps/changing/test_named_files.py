@@ -2,6 +2,7 @@
 
 import os
 import stat
+import sys
 
 import pytest
 
@@ -41,6 +42,15 @@ def test_a_waiting_trial_gets_the_submitted_script_and_configuration(study, is_r
     assert int((study.rows()[1].path / "output/mode").read_text(), 8) & ~0o644 == 0
     assert not list(study.folder.rglob(".minrl-*"))
     assert not any(row.warnings for row in study.rows())
+
+
+def test_python_imports_the_submitted_version_of_a_named_file(study):
+    study.command = f"{COMMAND} grader.py"
+    script = f'{TRAIN}{sys.executable} -B -c "import grader" > "$2/used"'
+    study.write({"train.sh": script, "grader.py": "print('submitted')"})
+    study.after_first_trial(lambda: study.write({"grader.py": "print('edited')"}))
+    study.submit()
+    assert study.read_used() == ["submitted"] * 2
 
 
 def test_an_edited_script_that_reads_its_name_fails_the_trial(study):
