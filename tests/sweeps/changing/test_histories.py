@@ -12,7 +12,8 @@ from collections import Counter
 import pytest
 
 from minrl import open_study
-from tests.sweeps.changing.histories import HELPER, EditedProject, User, compute_score
+from minrl.trainer.records.used_files import UsedFiles
+from tests.sweeps.changing.histories import DATA_FILES, HELPER, VALUES, EditedProject, User, compute_score
 
 NUM_ROUNDS = 4  # of edits, each with a submission
 both_trainers = pytest.mark.parametrize("has_custom_trainer", [False, True], ids=["minrl", "custom"])
@@ -102,3 +103,31 @@ def test_the_result_depends_on_the_file_and_not_on_its_history(tmp_path, monkeyp
     project.submit("--runs-dir", "fresh")
     expected = {trial: compute_score(used) for trial, used in project.state.list_used().items()}
     assert read_scores(project, "fresh") == pytest.approx(expected)
+
+
+def play_until_a_fault_shows(folder, monkeypatch, has_custom_trainer, edits):
+    with pytest.raises(AssertionError, match="a verdict rests on scores that the file does not give"):  # noqa: PT012
+        for seed in range(20):
+            play(folder / str(seed), monkeypatch, has_custom_trainer, seed, edits)
+
+
+@both_trainers
+def test_the_histories_notice_a_setting_that_is_taken_for_a_secret(tmp_path, monkeypatch, has_custom_trainer):
+    def mask_by_name(value):
+        if not isinstance(value, dict):
+            return value
+        return {key: "MASKED" if "_" in key and item in VALUES else mask_by_name(item) for key, item in value.items()}
+
+    monkeypatch.setattr("minrl.trainer.records.recipes._masked_sections", {})
+    monkeypatch.setattr("minrl.trainer.records.recipes.mask_certain_secrets", mask_by_name)
+    play_until_a_fault_shows(tmp_path, monkeypatch, has_custom_trainer, ["value"])
+
+
+def test_the_histories_notice_a_record_without_ignored_data(tmp_path, monkeypatch):
+    add_events = UsedFiles.add_events
+
+    def skip_data(self, events):
+        add_events(self, [event for event in events if not event.path.endswith(DATA_FILES)])
+
+    monkeypatch.setattr(UsedFiles, "add_events", skip_data)
+    play_until_a_fault_shows(tmp_path, monkeypatch, True, ["data", "variant"])
