@@ -26,8 +26,14 @@ from minrl.trainer.custom_code.file_versions import (
 )
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.origin import ABSENT, UNKNOWN_VERSION, Origin, read_origin, start_histories, write_origin
-from minrl.trainer.records.origin_recorder import describe_gpu, describe_project, find_trial_root, list_commits
-from minrl.trainer.records.project_files import ProjectFile, locate_project_file, name_project_file
+from minrl.trainer.records.origin_recorder import (
+    LIBRARIES,
+    describe_gpu,
+    describe_project,
+    find_trial_root,
+    list_commits,
+)
+from minrl.trainer.records.project_files import ProjectFile, locate_project_file, name_project_file, read_project_files
 from minrl.trainer.records.used_files import FileEvent, UsedFiles
 
 WATCH_VARIABLE = "MINRL_WATCH_FILES"
@@ -52,7 +58,8 @@ class CommandOrigin:
 
     def __init__(self, config: TrialConfig, record: TrialRecord, command: str | None, step: int) -> None:
         self._config, self._record, self._step = config, record, step
-        self._root, variant = find_trial_root(config), record.identity().variant
+        self._root = find_trial_root(config)
+        self._variant = variant = record.identity().variant
         self._named_files = list_command_files(config, variant, command)
         self._named_paths = list_command_paths(config, variant, command)
         self._used = UsedFiles(self._root, self._named_paths)
@@ -107,8 +114,6 @@ class CommandOrigin:
     def save(self, has_ended: bool = False) -> None:
         self._used.check_for_edits()
         used, started = self._used.describe(has_ended), self._started
-        if self.report is None:
-            used = Origin()
         changed = {**(self._list_project_changes() if has_ended else {}), **used.changed}
         for name in started.named & used.files.keys():  # it may have been edited before the command has opened it
             if used.files[name] != started.files.get(name):
@@ -117,6 +122,7 @@ class CommandOrigin:
             started,
             files={**used.files, **started.files},
             setup={**started.setup, **used.setup},
+            named=started.named.union(filter(self._is_chosen_by_value, used.files)),
             possible_outputs=started.possible_outputs.difference(used.files),
             changed=_without(changed, used.written),
             written=used.written,
@@ -129,6 +135,10 @@ class CommandOrigin:
         if origin != self._saved:
             self._saved = origin
             write_origin(self._record, origin)
+
+    def _is_chosen_by_value(self, name: str) -> bool:
+        """Whether a value is this file's name without its suffix, as ``idea: b`` for conf/b.yaml."""
+        return Path(name).stem in (self._variant, *self._config.program.values.values())
 
     def _describe_start(self) -> Origin:
         versions = read_file_versions(list(map(str, self._named_files)))
@@ -143,7 +153,11 @@ class CommandOrigin:
     def _add_project(self) -> None:
         if self._started.is_whole_project:
             return
-        project, self._project = describe_project(self._config, self._root, self._named_files)
+        self._used.add_libraries(LIBRARIES)
+        folders = [path for path in self._named_paths if path.is_dir()]
+        with read_from_copy({}):
+            files = read_project_files(self._root)
+        project, self._project = describe_project(self._root, [*self._named_files, *folders], files)
         if self._earlier.files:  # the trial itself may have created these
             new_outputs = project.possible_outputs - self._earlier.files.keys() - project.named
             project = replace(project, files=_without(project.files, new_outputs))
@@ -154,7 +168,10 @@ class CommandOrigin:
         changes = {}
         for name, file in self._project.items():
             path = locate_project_file(name, self._root)
-            if name in self._started.files and read_file_stamp(path) != file.stamp:
+            is_changed = (
+                read_file_version(path) != file.version if name.endswith("/") else read_file_stamp(path) != file.stamp
+            )
+            if name in self._started.files and is_changed:
                 with read_from_copy({}):
                     version = (read_file_version(path) or ABSENT) if file.is_users else UNKNOWN_VERSION
                 changes |= {name: version} if version != file.version else {}

@@ -12,13 +12,19 @@ from typing import Any, NamedTuple
 from minrl.core.code_copy import CodeCopy, read_from_copy
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.sweeps.planning.code import list_code_files, use_kept_code
-from minrl.sweeps.planning.command_files import list_command_files
+from minrl.sweeps.planning.command_files import list_command_files, list_command_paths
 from minrl.sweeps.planning.history import SweepHistory
 from minrl.sweeps.planning.submissions import load_code
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.dependencies import list_parameter_files
-from minrl.trainer.custom_code.file_versions import MAX_READ_BYTES, read_file_version, read_file_versions
+from minrl.trainer.custom_code.file_versions import (
+    MAX_READ_BYTES,
+    matches_version,
+    read_file_version,
+    read_file_versions,
+    remove_version_detail,
+)
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.records.added_functions import has_only_gained_functions
 from minrl.trainer.records.origin import ABSENT, Origin, read_origin, start_histories
@@ -41,7 +47,6 @@ from minrl.trainer.records.project_files import (
     name_project_file,
     read_project_files,
 )
-from minrl.trainer.records.used_files import read_path_version
 
 ACCEPT_EDIT = "--accept-edit"
 
@@ -117,7 +122,7 @@ class ProjectEdits:
             by_path = read_file_versions([locate_project_file(name, root) for name in names])
             versions = {name: by_path[locate_project_file(name, root)] or ABSENT for name in names}
             setup = describe_setup_versions(config, root)
-        # A version covers only the ends of a huge file.
+        # A stored version may cover only the ends of a huge file.
         is_sampled = any(os.path.isfile(path) and os.path.getsize(path) > MAX_READ_BYTES for path in paths)
         if is_custom_trainer and not names <= origin.named:
             return False
@@ -134,7 +139,7 @@ class ProjectEdits:
 
         compares_libraries: whether more trials are to run with those of this machine.
         """
-        named = self._list_named_files(trials) if kept else frozenset()
+        named = self._list_named_files(trials).union(*(entry.origin.named for entry in kept)) if kept else frozenset()
         further = self._list_further_files(kept)
         present = [replace(self._describe_present(entry, further, compares_libraries), named=named) for entry in kept]
         self._check_accepted_names(kept)
@@ -195,8 +200,10 @@ class ProjectEdits:
         trial, stored = entry.trial, entry.origin
         config, root = trial.config, self._find_root(trial.config)
         if stored.is_whole_project:
+            folders = list_command_paths(config, trial.identity.variant, config.program.command)
+            folders = [path for path in folders if path.is_dir()]
             with read_from_copy(trial.code):
-                origin, _ = describe_project(config, root, _list_files_of_commands(trial), self._project_files)
+                origin, _ = describe_project(root, [*_list_files_of_commands(trial), *folders], self._project_files)
         else:
             if trial.identity.point not in self._setups:
                 with use_kept_code(trial):
@@ -219,7 +226,7 @@ class ProjectEdits:
         key = path, code.get(path)
         if key not in self._versions:
             with read_from_copy(code):
-                self._versions[key] = read_path_version(path)
+                self._versions[key] = read_file_version(path)
         return self._versions[key]
 
     def _list_edits_without_effect(self, kept: Sequence[KeptTrial]) -> Iterator[AcceptedEdit]:
@@ -317,7 +324,9 @@ def list_changed_data(folder: Path, trial: PlannedTrial) -> list[str]:
         paths = _list_files_of_commands(trial) if config.program.command else list_parameter_files(config)
         versions |= {name_project_file(path, root): read_file_version(str(path)) for path in paths}
     recorded = {name: history[0][1] for name, history in origin.histories.items() if name not in LIBRARIES}
-    return [name for name, version in versions.items() if recorded.get(name, version) != version]
+    return [
+        name for name, version in versions.items() if name in recorded and not matches_version(recorded[name], version)
+    ]
 
 
 def has_present_inputs(origin: Origin, trial: PlannedTrial) -> bool:
@@ -327,7 +336,8 @@ def has_present_inputs(origin: Origin, trial: PlannedTrial) -> bool:
         versions.update(
             _without_libraries(describe_setup_versions(trial.config, find_trial_root(trial.config))).values()
         )
-    return versions <= {history[0][1] for history in origin.histories.values()}
+    recorded = {history[0][1] for history in origin.histories.values()}
+    return all(version and not recorded.isdisjoint((version, remove_version_detail(version))) for version in versions)
 
 
 def _list_input_files(trial: PlannedTrial) -> list[Path]:

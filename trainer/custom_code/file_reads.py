@@ -1,32 +1,43 @@
 """Notices which modules custom code imports and which files it reads, in any thread, with the version of each.
 
-It uses Python's audit events, also those of the Python processes that custom code starts. So it misses other programs,
-and compiled code except SQLite. Installed packages and minrl itself are left out, but editable packages count.
+It uses Python's audit events, also those of the Python processes that custom code starts. For compiled readers and
+other programs, it takes the paths that they get (`file_mentions`). The files of installed packages and of minrl are
+left out, but editable packages count.
 """
 
 import os
+import re
 import sys
 import sysconfig
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cache, lru_cache
-from types import FrameType, ModuleType
+from types import CodeType, FrameType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
 from minrl.core.code_copy import ChildAccess, find_copied_source, take_child_accesses
 from minrl.core.package import OWN
-from minrl.trainer.custom_code.file_versions import FileStamp, hash_content, read_file_stamp, read_file_version
+from minrl.trainer.custom_code.file_mentions import LibraryCallWatcher, list_files_of_process
+from minrl.trainer.custom_code.file_versions import (
+    FileStamp,
+    hash_content,
+    read_file_stamp,
+    read_file_version,
+    read_versioned_content,
+)
 
 MAX_FILES = 5000  # recorded for each module
-_EVENTS = frozenset({"open", "sqlite3.connect", "os.rename", "exec"})
+_EVENTS = frozenset({"open", "sqlite3.connect", "os.rename", "exec", "subprocess.Popen", "os.system"})
+_IMPORT = re.compile(rb"^\s*(?:from\s+(\w+)|import\s+([\w., ]+))", re.MULTILINE)
 _LIBRARY_PREFIXES = ("<", sysconfig.get_path("stdlib") + os.sep, str(OWN) + os.sep)
+_PROGRAM_FOLDERS = ("/bin/", "/usr/bin/", "/usr/local/bin/", os.path.dirname(sys.executable) + os.sep)
 _SYSTEM_FOLDERS = ("/dev/", "/proc/", "/sys/", "/etc/", "/usr/lib/", "/usr/share/zoneinfo/", os.path.expanduser("~/."))
 
 
 class FileRead(NamedTuple):
-    """A file as custom code last read it. is_database: the code may also write to it, which no event shows."""
+    """A file as custom code last read it. is_database: compiled code may also write to it, which no event shows."""
 
     version: str
     stamp: FileStamp | None
@@ -44,13 +55,18 @@ def start_recording_file_reads() -> None:
     sys.addaudithook(_handle_event)
 
 
+@cache
+def _get_call_watcher() -> LibraryCallWatcher:
+    return LibraryCallWatcher(_record_mention, recorded_reads.__contains__)
+
+
 def import_recorded(importer: Callable[[], ModuleType]) -> ModuleType:
     """Calls a function that imports a custom module. From then on, all that this module loads is recorded."""
     start_recording_file_reads()
     module = importer()
     file = getattr(module, "__file__", None)
     if file and file not in recorded_reads and not _is_library(file):  # the user's program has imported it before
-        _record_module(file)
+        _record_module(file, [value.__code__ for value in vars(module).values() if isinstance(value, FunctionType)])
     return module
 
 
@@ -67,6 +83,18 @@ def list_loaded_files() -> dict[str, FileRead]:
     return {path: read for path, read in by_age if path not in _written}
 
 
+def list_imported_names(loaded: Mapping[str, FileRead]) -> set[str]:
+    """The top-level names in the imports of the modules among `list_loaded_files`."""
+    return {name for path, read in loaded.items() if path.endswith(".py") for name in _read_imports(path, read.version)}
+
+
+@lru_cache(maxsize=MAX_FILES)
+def _read_imports(file: str, _version: str) -> frozenset[str]:
+    statements = _IMPORT.findall(read_versioned_content(file) or b"")
+    parts = (part for source, names in statements for part in (source, *names.split(b",")))
+    return frozenset(match[1].decode() for part in parts if (match := re.match(rb"\s*(\w+)", part)))
+
+
 def is_written_by_custom_code(path: str) -> bool:
     return path in _written
 
@@ -81,7 +109,13 @@ def _record_event(event: str, arguments: tuple[Any, ...], frame: FrameType) -> N
     if event == "exec":
         file = getattr(arguments[0], "co_filename", "<")
         if not _is_library(file) and (_find_custom_caller(frame) or _is_in_recorded_import(frame)):
-            _record_module(file)
+            _record_module(file, [arguments[0]])
+        return
+    if event in ("subprocess.Popen", "os.system"):
+        if (module := _find_custom_caller(frame)) is not None:
+            command, folder = arguments[1:3] if event == "subprocess.Popen" else (arguments[0], None)
+            for file in list_files_of_process(command, folder):
+                _record_mention(module, file)
         return
     name = os.fsdecode(arguments[1] if event == "os.rename" else arguments[0])
     if name.endswith(".pyc") or _is_library(name) or (module := _find_custom_caller(frame)) is None:
@@ -109,6 +143,14 @@ def _record_child_access(reads: dict[str, FileRead], access: ChildAccess) -> Non
         reads[path] = FileRead(hash_content(repr(access.stamp).encode()), access.stamp)
 
 
+def _record_mention(module: str, file: str) -> None:
+    """Compiled code or another program may read or write this file. A Python file is only read."""
+    if module not in recorded_reads or file.startswith(_PROGRAM_FOLDERS) or _is_library(file) or file in _written:
+        return
+    if (path := _find_recorded_path(file, is_database=False)) is not None:
+        _record_read(recorded_reads[module], path, is_database=not path.endswith(".py"))
+
+
 def _find_recorded_path(name: str, is_database: bool) -> str | None:
     """The absolute path; None for a hidden file, or one of the system."""
     path = os.path.abspath(unquote(urlsplit(name).path) if is_database and name.startswith("file:") else name)
@@ -127,10 +169,13 @@ def _opens_for_writing(flags: int) -> bool:
     return bool(flags & (os.O_WRONLY | os.O_RDWR | os.O_CREAT))
 
 
-def _record_module(file: str) -> None:
+def _record_module(file: str, codes: Iterable[CodeType]) -> None:
     """A module that runs again also forgets what it has read."""
     if (version := read_file_version(file)) is not None:
         recorded_reads[file] = {os.path.abspath(file): FileRead(version, read_file_stamp(file))}
+        for code in codes:
+            if code.co_filename == file:
+                _get_call_watcher().watch(code)
 
 
 def _record_read(reads: dict[str, FileRead], path: str, is_database: bool) -> None:

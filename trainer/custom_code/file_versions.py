@@ -9,13 +9,15 @@ from stat import S_ISREG
 
 from minrl.core.code_copy import find_copied_source
 from minrl.core.errors import ConfigError
-from minrl.trainer.custom_code.file_hashes import MIN_CACHED_BYTES, hash_files
+from minrl.trainer.custom_code.file_hashes import MIN_CACHED_BYTES, file_hash, hash_files
 
 FileStamp = tuple[int, int, int]
 
 VERSION_DIGITS = 12
 MAX_READ_BYTES = 64 << 20
+MAX_HASHED_BYTES = 2 << 30  # the middle of a larger file counts by the time of its last change
 _SAMPLE_BYTES = 1 << 20
+_DETAIL = re.compile(r"~[0-9a-f]+")
 _STRING_OR_COMMENT = re.compile(
     rb'("""[^"\\]*(?:(?:\\.|"(?!""))[^"\\]*)*"""'
     rb"|'''[^'\\]*(?:(?:\\.|'(?!''))[^'\\]*)*'''"
@@ -27,9 +29,44 @@ _STRING_OR_COMMENT = re.compile(
 
 
 def read_file_version(path: str) -> str | None:
-    """The version of a file, or of its submitted copy. None if it is no regular file, or cannot be read."""
+    """The version of a file, or of its submitted copy. None if it is no regular file, or cannot be read.
+
+    A path with a final slash stands for the names, sizes and times of the files directly in that folder.
+    """
+    if path.endswith("/"):
+        return _read_folder_version(path)
     content = read_versioned_content(path)
-    return None if content is None else hash_content(content)
+    if content is None:
+        return None
+    stamp = read_file_stamp(path)
+    if stamp is None or stamp[1] <= MAX_READ_BYTES:
+        return hash_content(content)
+    try:
+        detail = file_hash(Path(path)) if stamp[1] <= MAX_HASHED_BYTES else hash_content(b"%d" % stamp[0])
+    except ConfigError:  # it has just been removed
+        return None
+    return add_version_detail(hash_content(content), detail)
+
+
+def _read_folder_version(folder: str) -> str | None:
+    try:
+        stamps = {name: read_file_stamp(os.path.join(folder, name)) for name in os.listdir(folder)}
+    except OSError:
+        return None
+    return hash_content(repr(sorted((name, stamp[:2]) for name, stamp in stamps.items() if stamp)).encode())
+
+
+def add_version_detail(version: str, digest: str) -> str:
+    """Distinguishes contents that have the same `version`. A record without the detail is compared without it."""
+    return f"{version}~{digest[:VERSION_DIGITS]}"
+
+
+def remove_version_detail(version: str) -> str:
+    return _DETAIL.sub("", version)
+
+
+def matches_version(recorded: str, present: str | None) -> bool:
+    return present is not None and recorded in (present, remove_version_detail(present))
 
 
 def read_file_versions(paths: Collection[str]) -> dict[str, str | None]:

@@ -38,9 +38,9 @@ class Origin:
         commits: Of the project's repository, only for readers.
         is_whole_project: `files` has all of the project, because minrl could not see what the trainer read.
         named: The files that a custom trainer's command names.
-        possible_outputs: The files that are no scripts and not tracked by git, if the trial may have written them.
+        possible_outputs: The files that the trial may have written, although minrl could not see it.
         changed: The files that were written while the trial ran, by anyone, with their version at its end.
-        lacks_git: git could not list the project's files, so `files` may lack some that it tracks.
+        lacks_git: The whole project was listed without git. With git, a record lacks the files that git ignores.
         written: The trial's outputs, with their versions at its end. `UNKNOWN_VERSION` if it has changed an existing
             content, as of a cache.
         folders: `hash_entry_names` of each folder that it has listed or read from. It shows which files did not exist.

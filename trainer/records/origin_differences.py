@@ -4,6 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from minrl.trainer.custom_code.file_versions import remove_version_detail
 from minrl.trainer.records.origin import ABSENT, UNKNOWN_VERSION, History, Origin
 
 ACCEPTED_EDITS_KEY = "accepted_edits"  # in plan.json
@@ -172,6 +173,13 @@ def _agree(histories: Sequence[tuple[TrialOrigin, History]], edits: Sequence[Acc
     """Whether all trials have the same history, or one version can stand for all of theirs."""
     if len({history for _, history in histories}) < 2:
         return True
+    plain = [
+        (trial, tuple((step, remove_version_detail(text)) for step, text in history)) for trial, history in histories
+    ]
+    detailed = [entry for entry, without in zip(histories, plain, strict=True) if entry[1] != without[1]]
+    if 0 < len(detailed) < len(histories):
+        plain_edits = [edit._replace(versions=tuple(map(remove_version_detail, edit.versions))) for edit in edits]
+        return _agree(plain, plain_edits) and _agree(detailed, edits)
     used = ((trial.trial_id, version) for trial, history in histories for _, version in history)
     return bool(set.intersection(*(_list_equal_versions(version, trial_id, edits) for trial_id, version in used)))
 

@@ -4,6 +4,7 @@ import os
 import sys
 from collections.abc import Collection, Mapping
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 
 from minrl.core.gpus import read_visible_gpus
@@ -12,7 +13,12 @@ from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.config.hub import find_cached_model_commit
 from minrl.trainer.config.machine import find_local_model_folder
 from minrl.trainer.custom_code.dependencies import list_parameter_files
-from minrl.trainer.custom_code.file_reads import FileRead, is_written_by_custom_code, list_loaded_files
+from minrl.trainer.custom_code.file_reads import (
+    FileRead,
+    is_written_by_custom_code,
+    list_imported_names,
+    list_loaded_files,
+)
 from minrl.trainer.custom_code.file_versions import (
     VERSION_DIGITS,
     read_file_stamp,
@@ -28,12 +34,13 @@ from minrl.trainer.records.directory import BASE_WEIGHTS_KEY, TrialRecord
 from minrl.trainer.records.environment import find_package_version, list_gpu_names
 from minrl.trainer.records.origin import UNKNOWN_VERSION, Origin, read_origin, start_histories, write_origin
 from minrl.trainer.records.origin_differences import GPU_TYPE
+from minrl.trainer.records.packages import SiteFolder, list_own_sites, read_package_versions
 from minrl.trainer.records.project_files import (
     SCRIPT_SUFFIXES,
     ProjectFile,
     find_project_root,
     name_project_file,
-    read_project_files,
+    read_named_folders,
 )
 from minrl.trainer.records.repository import read_repository_commit
 
@@ -79,6 +86,7 @@ class OriginRecorder:
         self._record, self._has_custom_code = record, has_custom_code(config)
         self._root = find_trial_root(config)
         self._names: dict[str, str] = {}
+        self._get_site = cache(SiteFolder)
         # Compiled code may read or write the files in parameters, which no event shows.
         paths = map(os.path.abspath, list_parameter_files(config) if self._has_custom_code else ())
         self._declared = {
@@ -90,6 +98,7 @@ class OriginRecorder:
         environment = record.environment()
         if BASE_WEIGHTS_KEY in environment:
             setup[f"the weights of base model {environment.get(BASE_ID, '')[:8]}"] = environment[BASE_WEIGHTS_KEY]
+        self._libraries = setup.keys()
         started = Origin(setup=start_histories(setup), commits=list_commits(self._root))
         self.origin = (read_origin(record.path) or Origin()).rewind(step).extend(step, started)
         write_origin(record, self.origin)
@@ -99,7 +108,8 @@ class OriginRecorder:
         if not self._has_custom_code:
             return
         versions, changed, gone = {}, dict[str, str](), set()
-        for path, read in (self._declared | list_loaded_files()).items():
+        files = list_loaded_files()
+        for path, read in (self._declared | files).items():
             name = self._names[path] = self._names.get(path) or name_project_file(path, self._root)
             stamp = read_file_stamp(path)
             is_temporary = stamp is None and not path.endswith(".py") and not self.origin.files.get(name)
@@ -111,24 +121,34 @@ class OriginRecorder:
                 versions[name] = read.version
                 changed |= {name: UNKNOWN_VERSION} if read.is_database and stamp != read.stamp else {}
         gone |= {name for path, name in self._names.items() if is_written_by_custom_code(path)}
-        loaded = Origin(start_histories(versions), possible_outputs=frozenset(changed), changed=changed)
+        packages = dict.fromkeys(self._list_packages(list_imported_names(files)), ("",))
+        setup = start_histories(read_package_versions(packages, self._root, self._get_site))
+        loaded = Origin(
+            start_histories(versions), setup, possible_outputs=frozenset(changed), changed=changed, packages=packages
+        )
         origin = self.origin.extend(step, loaded)
         origin = replace(origin, files={name: history for name, history in origin.files.items() if name not in gone})
         if origin != self.origin:
             self.origin = origin
             write_origin(self._record, origin)
 
+    def _list_packages(self, imported: set[str]) -> list[str]:
+        """The installed packages with these top-level names, besides the trainer's own libraries."""
+        sites, names = map(self._get_site, list_own_sites()), imported - {"minrl"}
+        return sorted(
+            {package for site in sites for name in names for package in site.list_packages(name)} - self._libraries
+        )
+
 
 def describe_project(
-    config: TrialConfig, root: Path, named: Collection[Path], files: Mapping[str, ProjectFile] | None = None
+    root: Path, named: Collection[Path], files: Mapping[str, ProjectFile]
 ) -> tuple[Origin, dict[str, ProjectFile]]:
-    """The origin of a custom trainer's trial that starts now, and the files in it. Its commands name `named`.
+    """The origin of a custom trainer whose reads minrl cannot see, and the files in it.
 
-    files: those of `read_project_files`, if the caller has them.
+    named: the files and folders that its commands name. files: those of `read_project_files`.
     """
-    project_files = read_project_files(root) if files is None else files
-    found = dict(project_files)
-    names = {name_project_file(path, root): str(path) for path in named}
+    found = {**files, **read_named_folders(root, named)}
+    names = {name_project_file(path, root): str(path) for path in named if not path.is_dir()}
     versions = read_file_versions(names.values())
     for name, path in names.items():
         if (version := versions[path]) is not None:
@@ -140,7 +160,7 @@ def describe_project(
         is_whole_project=True,
         named=frozenset(names),
         possible_outputs=frozenset(name for name, file in found.items() if not file.is_users),
-        lacks_git=any(file.lacks_git for file in project_files.values()),
+        lacks_git=True,
     )
     return origin, found
 

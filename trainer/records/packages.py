@@ -1,5 +1,7 @@
 """Finds the installed package to which a file belongs, in any Python environment, and its version."""
 
+import base64
+import hashlib
 import os
 import re
 import sys
@@ -8,10 +10,12 @@ from collections.abc import Callable, Collection, Mapping
 from functools import cache, cached_property
 from pathlib import Path
 
+from minrl.trainer.custom_code.file_versions import add_version_detail, hash_content, read_file_stamp
 from minrl.trainer.records.project_files import locate_project_file
 
 _SITE_PATH = re.compile(r"(.*?/(?:site|dist)-packages)/([^/]+)")
 _METADATA_FOLDER = re.compile(r"([^-]+)(?:-.*)?\.(?:dist|egg)-info")
+_RECORDED_MODULE = re.compile(r"^(\w[^,\n]*\.py),(?:sha256=)?([^,\n]*),", re.MULTILINE)
 _TOP_LEVEL_NAME = re.compile(r"^[\w-]+", re.MULTILINE)
 
 
@@ -25,7 +29,7 @@ class SiteFolder:
     @cached_property
     def is_minrls(self) -> bool:
         """Whether this process imports from it."""
-        return os.path.realpath(self.path) in {os.path.realpath(entry) for entry in sys.path if entry}
+        return os.path.realpath(self.path) in {os.path.realpath(entry) for entry in list_own_sites()}
 
     def list_packages(self, entry: str) -> list[str]:
         """The packages that have installed this file or folder at the top. A namespace has several."""
@@ -36,7 +40,19 @@ class SiteFolder:
             return None
         metadata = _read_text(folder / "METADATA") or _read_text(folder / "PKG-INFO") or _read_text(folder)
         found = re.search(r"^Version: *(\S+)", metadata, re.MULTILINE)
-        return found[1] if found else None
+        if found is None or not (record := _read_text(folder / "RECORD")):
+            return found[1] if found else None
+        return add_version_detail(found[1], self._hash_modules(record, (folder / "RECORD").stat().st_mtime_ns))
+
+    def _hash_modules(self, record: str, installed_ns: int) -> str:
+        """Distinguishes two commits of one version, and a package that the user has edited in place."""
+        digests = dict(_RECORDED_MODULE.findall(record))
+        for name in digests:
+            path = os.path.join(self.path, name)
+            if (stamp := read_file_stamp(path)) is not None and stamp[0] > installed_ns:
+                digest = hashlib.sha256(Path(path).read_bytes()).digest()
+                digests[name] = base64.urlsafe_b64encode(digest).decode().rstrip("=")
+        return hash_content(repr(sorted(digests.items())).encode())
 
     @cached_property
     def _metadata_folders(self) -> dict[str, Path]:
@@ -60,13 +76,18 @@ def read_package_versions(
     versions = {}
     for name, folders in packages.items():
         paths = [locate_project_file(folder, root) for folder in folders if folder]
-        own = [path for path in sys.path if split_installed_path(path + "/any")] if "" in folders else []
+        own = list_own_sites() if "" in folders else []
         package = name.partition(" ")[0]
         found = [get_site(path).read_version(package) for path in paths]
         found.append(next(filter(None, (get_site(path).read_version(package) for path in own)), None))
         if any(found):
             versions[name] = " and ".join(sorted(set(filter(None, found))))
     return versions
+
+
+def list_own_sites() -> list[str]:
+    """The folders site-packages from which this process imports."""
+    return [path for path in sys.path if split_installed_path(path + "/any")]
 
 
 def split_installed_path(path: str) -> tuple[str, str] | None:

@@ -1,76 +1,46 @@
-"""Finds a user's project, and the files in it on which a custom trainer's result may depend.
+"""Finds a user's project, names its files, and lists them for a custom trainer whose reads minrl cannot see."""
 
-These are the files that git does not ignore, or all files in the folder if there is no repository. Left out are hidden
-files, notes, notebooks, pictures, logs, minrl's own files, and untracked models and folders of outputs.
-"""
-
-import logging
 import os
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from enum import Enum, auto
 from functools import cache
 from itertools import islice
 from pathlib import Path
 
+import psutil
+
 from minrl.trainer.custom_code.file_versions import (
     FileStamp,
-    hash_content,
-    read_data_versions,
     read_file_stamp,
+    read_file_version,
+    read_file_versions,
     read_versioned_content,
 )
 from minrl.trainer.records.repository import IgnoreRules, find_repository, run_git
 
-MAX_PROJECT_FILES = 50_000
+MAX_PROJECT_FILES = 50_000  # that are recorded one by one. Further ones count through their folder
+MAX_FILES_IN_FOLDER = 1000
 SCRIPT_SUFFIXES = (".py", ".sh", ".bash", ".zsh", ".pl", ".rb", ".r", ".jl", ".js", ".lua")
-_DOCUMENT_SUFFIXES = (".ipynb", ".rst", ".tex", ".bib", ".org", ".pdf", ".html", ".docx", ".pptx", ".xlsx")
-_PICTURE_SUFFIXES = (".png", ".jpg", ".jpeg", ".gif", ".svg", ".mp4")
-_LEFTOVER_SUFFIXES = (".log", ".out", ".err", ".pyc", ".swp", ".bak", "~")
-_PROSE_SUFFIXES = (".md", ".txt")  # notes, unless they are prompts
-_NOTE_NAME = re.compile(r"(?:readme|notes?|todo|changelog|license|notice|contributing|citation)(?:\.md|\.txt|\.cff)?")
-_PROMPT_PATH = re.compile("prompt|template|rubric")
-_PROSE_MENTION = re.compile(rb"(?<![\w.-])[\w.-]+\.(?:md|txt)\b")
-_MODEL_SUFFIXES = (".safetensors", ".pt", ".pth", ".bin", ".ckpt", ".distcp", ".gguf", ".zip", ".tar", ".gz")
-_BUILD_FOLDERS = ("__pycache__", "node_modules", "build", "dist")
-_RESULT_FOLDERS = (
-    "runs",
-    "out",
-    "output",
-    "outputs",
-    "multirun",
-    "results",
-    "figures",
-    "checkpoints",
-    "ckpts",
-    "saves",
+_NO_INPUT = re.compile(
+    r"\..*|.*~|mlflow\.db.*|(?:readme|notes?|todo|changelog|license)(?:\.md|\.txt)?"
+    r"|.*\.(?:ipynb|rst|tex|bib|pdf|html|docx|pptx|png|jpg|svg|log|out|err|pyc|swp|bak)",
+    re.IGNORECASE,
 )
-_LOG_FOLDERS = ("log", "logs", "wandb", "mlruns", "mlartifacts", "tensorboard", "tensorboard_log", "swanlog")
-OUTPUT_FOLDERS = _BUILD_FOLDERS + _RESULT_FOLDERS + _LOG_FOLDERS
+_OUTPUT_FOLDER = re.compile(
+    r"\..*|__pycache__|node_modules|build|dist|runs|out|outputs?|multirun|results|figures|checkpoints|ckpts|saves"
+    r"|logs?|wandb|mlruns|mlartifacts|tensorboard(?:_log)?|swanlog"
+)
 _MINRL_KEYS = re.compile(rb"^(?:variants|claims) *:", re.MULTILINE)  # of sweep files and claims files
-
-log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
 class ProjectFile:
-    """A file of a project.
-
-    is_users: it is a script, or git tracks it. Any other file may be an output of the trainer.
-    lacks_git: it is in a repository that git could not read.
-    """
+    """A file of a project. is_users: it is a script, or git tracks it. Any other may be an output of the trainer."""
 
     version: str
     stamp: FileStamp | None
     is_users: bool
-    lacks_git: bool = False
-
-
-class _GitState(Enum):
-    tracked = auto()
-    untracked = auto()  # also without a repository
-    unknown = auto()  # git is missing, or refuses the repository
 
 
 def find_project_root(folder: Path) -> Path:
@@ -126,95 +96,63 @@ def locate_project_file(name: str, root: Path) -> str:
 
 
 def read_project_files(root: Path) -> dict[str, ProjectFile]:
-    """The project's files by name. A text or Markdown file counts if a script or a YAML file names it."""
-    listed = dict(islice(_list_files(root), MAX_PROJECT_FILES))
-    if len(listed) == MAX_PROJECT_FILES:
-        log.warning("%s has over %s files, and minrl records only these: use git to ignore data", root, len(listed))
-    names = [name for name in _drop_runs_folders(listed) if _may_matter(name, listed[name] is _GitState.tracked)]
-    files: dict[str, ProjectFile] = {}
-    mentions: set[bytes] = set()
-    stamps = {name: read_file_stamp(os.path.join(root, name)) for name in names}
-    text_suffixes = (*SCRIPT_SUFFIXES, *_PROSE_SUFFIXES, ".yaml", ".yml")
-    data_versions = read_data_versions(
-        os.path.join(root, name) for name in names if not name.lower().endswith(text_suffixes)
-    )
+    """The project's files by name, also those that git ignores. A large folder is one entry.
 
-    def add_file(name: str) -> None:
-        path = os.path.join(root, name)
-        stamp, lacks_git = stamps[name], listed[name] is _GitState.unknown
-        if path in data_versions:
-            files[name] = ProjectFile(data_versions[path], stamp, listed[name] is _GitState.tracked, lacks_git)
-            return
-        content = read_versioned_content(path)
-        is_yaml = name.endswith((".yaml", ".yml"))
-        if content is None or (is_yaml and _MINRL_KEYS.search(content)):
-            return
-        is_script = name.lower().endswith(SCRIPT_SUFFIXES) or content.startswith(b"#!")
-        is_users = is_script or listed[name] is _GitState.tracked
-        files[name] = ProjectFile(hash_content(content), stamp, is_users, lacks_git)
-        if (is_script or is_yaml) and (b".md" in content or b".txt" in content):
-            mentions.update(_PROSE_MENTION.findall(content))
-
-    prose = [name for name in names if name.lower().endswith(_PROSE_SUFFIXES)]
-    for name in sorted(set(names) - set(prose)):
-        add_file(name)
-    for name in prose:
-        if os.fsencode(os.path.basename(name)) in mentions or _PROMPT_PATH.search(name.lower()):
-            add_file(name)
-    return files
+    Left out are hidden files, documents, logs, minrl's own files, and folders with a usual name for outputs, unless git
+    tracks a file in them.
+    """
+    tracked = set((run_git(root, "ls-files", "-z") or "").split("\0")) if (root / ".git").exists() else set()
+    kept = {str(folder) for name in tracked if not name.startswith(".") for folder in Path(name).parents}
+    streams = _list_open_streams()
+    names: list[str] = []
+    for folder, entries in _walk_folders(root, lambda path: os.path.relpath(path, root) in kept):
+        paths = (os.path.join(folder, entry) for entry in entries if not _NO_INPUT.fullmatch(entry))
+        found = [os.path.relpath(path, root) for path in paths if path not in streams]
+        is_large = len(found) > MAX_FILES_IN_FOLDER or len(names) > MAX_PROJECT_FILES
+        names += [os.path.relpath(folder, root) + "/"] if is_large else found
+    paths_by_name = {name: os.path.join(root, name) for name in names}
+    stamps = {name: read_file_stamp(path) for name, path in paths_by_name.items()}
+    versions = read_file_versions(paths_by_name.values())
+    return {
+        name: ProjectFile(version, stamps[name], name in tracked or name.lower().endswith(SCRIPT_SUFFIXES))
+        for name, path in paths_by_name.items()
+        if (version := versions[path]) is not None and not _is_minrl_file(path)
+    }
 
 
-def _may_matter(name: str, is_tracked: bool) -> bool:
-    lowered = name.lower()
-    is_hidden = name.startswith(".") or "/." in name
-    has_other_suffix = lowered.endswith(_DOCUMENT_SUFFIXES + _PICTURE_SUFFIXES + _LEFTOVER_SUFFIXES)
-    if is_hidden or has_other_suffix or _NOTE_NAME.fullmatch(os.path.basename(lowered)):
-        return False
-    return is_tracked or not (lowered.endswith(_MODEL_SUFFIXES) or os.path.basename(name).startswith("mlflow.db"))
+def read_named_folders(root: Path, named: Iterable[Path]) -> dict[str, ProjectFile]:
+    """An entry for each folder in or below `named`, wherever it is. The project as a whole is left out."""
+    tops = (os.path.abspath(path) for path in named if path.is_dir() and not root.is_relative_to(path.resolve()))
+    name_folder = FileNamer(root, ()).name_file
+    folders = (folder for top in tops for folder, _ in _walk_folders(Path(top), lambda path: False))
+    versions = {
+        name_folder(folder) + "/": read_file_version(folder + "/") for folder in islice(folders, MAX_PROJECT_FILES)
+    }
+    return {name: ProjectFile(version, None, is_users=False) for name, version in versions.items() if version}
 
 
-def _list_files(root: Path) -> Iterator[tuple[str, _GitState]]:
-    """Each file's path from `root`."""
-    if not os.path.lexists(root / ".git"):
-        yield from ((name, _GitState.untracked) for name in _walk_folder(root, follows_gitignore=False))
-        return
-    excludes = [f"--exclude={name}" for name in (".*", *(f"{folder}/" for folder in OUTPUT_FOLDERS))]
-    tracked = run_git(root, "ls-files", "-z")
-    untracked = run_git(root, "ls-files", "-z", "--others", "--exclude-standard", *excludes)
-    if tracked is None or untracked is None:
-        yield from ((name, _GitState.unknown) for name in _walk_folder(root, follows_gitignore=True))
-        return
-    for listing, state in ((tracked, _GitState.tracked), (untracked, _GitState.untracked)):
-        for name in filter(None, listing.split("\0")):
-            path = os.path.join(root, name)
-            if os.path.lexists(os.path.join(path, ".git")) and not os.path.islink(path):  # another repository
-                yield from ((os.path.join(name, inner), inner_state) for inner, inner_state in _list_files(Path(path)))
-            else:
-                yield name, state
-
-
-def _walk_folder(root: Path, follows_gitignore: bool) -> Iterator[str]:
-    """The files that are not ignored, and not in a hidden folder, a folder of outputs or a Python environment."""
-    rules_by_folder: dict[Path, IgnoreRules] = {}
-    for folder_name, subfolders, names in os.walk(root):
-        folder = Path(folder_name)
-        if folder != root and ("pyvenv.cfg" in names or "conda-meta" in subfolders):
+def _walk_folders(top: Path, is_input: Callable[[str], bool]) -> Iterator[tuple[str, list[str]]]:
+    """Each folder with its files, also through links. Python environments and runs folders are left out."""
+    seen = set()
+    for folder, subfolders, names in os.walk(top, followlinks=True):
+        is_environment = "pyvenv.cfg" in names or "conda-meta" in subfolders
+        has_runs = "submissions" in subfolders and any(Path(folder).glob("submissions/[0-9]*-*.json"))
+        real = os.path.realpath(folder)
+        if real in seen or (folder != str(top) and (is_environment or has_runs or top.is_relative_to(real))):
             subfolders.clear()
             continue
-        if follows_gitignore:
-            is_top = folder == root or ".git" in (*names, *subfolders)
-            rules = rules_by_folder[folder] = IgnoreRules(folder) if is_top else rules_by_folder[folder.parent]
-            subfolders[:] = [name for name in subfolders if not rules.ignores(folder / name, is_folder=True)]
-            names = [name for name in names if not rules.ignores(folder / name, is_folder=False)]
-        subfolders[:] = sorted(name for name in subfolders if name not in OUTPUT_FOLDERS and not name.startswith("."))
-        yield from (os.path.relpath(folder / name, root) for name in sorted(names))
+        seen.add(real)
+        subfolders[:] = sorted(
+            name for name in subfolders if not _OUTPUT_FOLDER.fullmatch(name) or is_input(os.path.join(folder, name))
+        )
+        yield folder, sorted(names)
 
 
-def _drop_runs_folders(names: Iterable[str]) -> list[str]:
-    """Leaves out each runs folder and Python environment, whatever its name."""
-    names = list(names)
-    sweeps = {name.partition("/submissions/")[0] for name in names if re.search(r"/submissions/\d+-\w+\.json$", name)}
-    folders = {os.path.dirname(sweep) or sweep for sweep in sweeps}
-    folders |= {os.path.dirname(name) for name in names if name.endswith("/pyvenv.cfg")}
-    prefixes = tuple(f"{folder}/" for folder in folders)
-    return [name for name in names if not name.startswith(prefixes)]
+def _list_open_streams() -> set[str]:
+    """The files to which some process is writing, as after `minrl work > out`."""
+    processes = psutil.process_iter(["open_files"])
+    return {file.path for process in processes for file in process.info["open_files"] or () if file.mode in ("w", "a")}
+
+
+def _is_minrl_file(path: str) -> bool:
+    return path.endswith((".yaml", ".yml")) and _MINRL_KEYS.search(read_versioned_content(path) or b"") is not None

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.dependencies import list_custom_source_files
-from minrl.trainer.custom_code.file_versions import read_file_version
+from minrl.trainer.custom_code.file_versions import matches_version, read_file_version
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.records.added_functions import has_only_gained_functions
 from minrl.trainer.records.content_hashes import hash_json
@@ -43,7 +43,7 @@ def list_changed_files(record: TrialRecord, config: TrialConfig) -> dict[str, st
         present = read_file_version(path)
         if present is None and name[0] in "/~":  # it may be on another machine, or temporary
             continue
-        others = {version for _, version in origin.files[name]} - {present}
+        others = {version for _, version in origin.files[name] if not matches_version(version, present)}
         if not all(has_only_gained_functions(path, version) for version in others):
             changed[name] = present or ABSENT
     return changed

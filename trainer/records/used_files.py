@@ -11,13 +11,12 @@ from typing import Literal, NamedTuple
 
 from minrl.core.code_copy import read_from_copy
 from minrl.core.package import OWN
-from minrl.trainer.custom_code.file_versions import FileStamp, hash_content, read_file_stamp, read_file_version
+from minrl.trainer.custom_code.file_versions import FileStamp, read_file_stamp, read_file_version
 from minrl.trainer.records.origin import ABSENT, UNKNOWN_VERSION, Origin, hash_entry_names, start_histories
 from minrl.trainer.records.packages import SiteFolder, read_package_versions, split_installed_path
-from minrl.trainer.records.project_files import FileNamer
+from minrl.trainer.records.project_files import MAX_FILES_IN_FOLDER, FileNamer
 
 MAX_FILES = 20_000  # that are recorded one by one. Further ones count through their folder
-MAX_FILES_IN_FOLDER = 1000
 _SYSTEM_PATH = re.compile(r"/(?:etc|run|bin|sbin|lib\w*|usr(?!/src/)|var/(?:cache|lib|run)|snap|nix)/")
 _NO_INPUT = re.compile(r"/(?:\.git/|\.env(?:\.[^/]*)?$|\.minrl-|pyvenv\.cfg$)|\.(?:dist|egg)-info(?:/|$)|\.pth$")
 _BYTECODE = re.compile(r"(.*)/__pycache__/([^/.]+)\.[^/]*pyc")
@@ -115,6 +114,13 @@ class UsedFiles:
             return folder
         return self._find_environment(os.path.dirname(folder))
 
+    def add_libraries(self, packages: Collection[str]) -> None:
+        """Adds these packages of each Python environment that the command names, whether or not it imports them."""
+        environments = filter(None, (self._find_environment(os.path.dirname(path)) for path in self._named))
+        for site in {site for folder in environments for site in Path(folder).glob("lib/python*/site-packages")}:
+            for package in packages:
+                self._add_packages(str(site), package.replace("-", "_"))
+
     def _add_packages(self, folder: str, entry: str) -> bool:
         """False if no package has installed this entry."""
         if (folder, entry) not in self._installed:
@@ -141,7 +147,7 @@ class UsedFiles:
         self._counts[folder] += 1
         if len(self._stamps) >= MAX_FILES or self._counts[folder] > MAX_FILES_IN_FOLDER:
             if folder not in self._large_folders:
-                self._large_folders[folder] = read_folder_version(folder) or ABSENT
+                self._large_folders[folder] = read_file_version(folder + "/") or ABSENT
             return
         self._stamps[path] = stamp
         self._versions[path] = read_file_version(path) or ABSENT
@@ -200,17 +206,3 @@ class UsedFiles:
             folders={self._name_file(path): entries for path, entries in self._folders.items()},
             packages={name: tuple(sorted(sites)) for name, sites in self._sites.items()},
         )
-
-
-def read_folder_version(folder: str) -> str | None:
-    """A hash of the names, sizes and times of the files directly in a folder. None if it cannot be read."""
-    try:
-        stamps = {name: read_file_stamp(os.path.join(folder, name)) for name in os.listdir(folder)}
-    except OSError:
-        return None
-    return hash_content(repr(sorted((name, stamp[:2]) for name, stamp in stamps.items() if stamp)).encode())
-
-
-def read_path_version(path: str) -> str | None:
-    """The present version of an entry of `Origin.files`."""
-    return read_folder_version(path) if path.endswith("/") else read_file_version(path)

@@ -1,17 +1,19 @@
 """Which files of a project count, and which of their edits."""
 
-import os
+import hashlib
 import subprocess
-from dataclasses import replace
 
 import pytest
 
 from minrl.trainer.custom_code import file_hashes, file_versions
-from minrl.trainer.custom_code.file_versions import read_file_version, read_file_versions
+from minrl.trainer.custom_code.file_versions import matches_version, read_file_version, read_file_versions
+from minrl.trainer.records.origin import Origin
+from minrl.trainer.records.origin_differences import TrialOrigin, find_origin_differences
 from minrl.trainer.records.project_files import find_project_root, name_project_file, read_project_files
 
 COUNTED = {
-    "train.py": 'open("system.txt")  # see plan.md',
+    "train.py": "",
+    "reward.safetensors": "",
     "system.txt": "",
     "prompts/judge.md": "",
     "conf/naïve model.yaml": "lr: 1",
@@ -19,8 +21,8 @@ COUNTED = {
     "launch": "#!/bin/sh",
 }
 LEFT_OUT = {
-    **dict.fromkeys(["plan.md", "README.md", "first.txt", "explore.ipynb", "train.log", "slurm-7.out", ".env"], ""),
-    **dict.fromkeys(["outputs/a/config.yaml", "wandb/code/train.py", "model.safetensors", "__pycache__/a.pyc"], ""),
+    **dict.fromkeys(["notes.md", "README.md", "explore.ipynb", "train.log", "slurm-7.out", ".env"], ""),
+    **dict.fromkeys(["outputs/a/config.yaml", "wandb/code/train.py", "__pycache__/a.pyc"], ""),
     **dict.fromkeys(["studies/week/submissions/0001-ab.json", "studies/week/a/code/train.py"], ""),
     **dict.fromkeys(["env/pyvenv.cfg", "env/lib/a.py"], ""),
     "week.yaml": "name: week\nvariants: {}",
@@ -48,18 +50,15 @@ def test_code_configuration_and_data_count_but_not_notes_and_outputs(tmp_path, h
     assert {name for name, file in files.items() if file.is_users} == {"train.py", "launch"}
 
 
-def test_git_decides_what_is_ignored_and_what_is_the_users(tmp_path):
-    write_files(
-        tmp_path, {".gitignore": "keys.sh\nscratch", "keys.sh": "", "results/table.csv": "", "scratch/a.py": ""}
-    )
-    write_files(tmp_path, {"library/loss.py": "", "sweeps/notes.md": ""})
-    git(tmp_path / "library", "init")
-    git(tmp_path, "init")
-    git(tmp_path, "add", "results")
-    files = read_project_files(tmp_path)
-    assert {name: file.is_users for name, file in files.items()} == {"results/table.csv": True, "library/loss.py": True}
-    assert find_project_root(tmp_path / "sweeps") == tmp_path
-    assert find_project_root(tmp_path / "scratch") == tmp_path / "scratch"
+def test_ignored_and_linked_files_count_and_git_decides_what_is_the_users(tmp_path):
+    root = tmp_path / "project"
+    write_files(root, {".gitignore": "scratch", "results/table.csv": "", "scratch/a.csv": "", "../disk/b.csv": ""})
+    (root / "data").symlink_to("../disk")
+    (root / "scratch" / "loop").symlink_to("..")
+    git(root, "init")
+    git(root, "add", "results")
+    files = {name: file.is_users for name, file in read_project_files(root).items()}
+    assert files == {"results/table.csv": True, "scratch/a.csv": False, "data/b.csv": False}
 
 
 def test_names_do_not_show_the_home_folder(tmp_path, monkeypatch):
@@ -87,34 +86,32 @@ def test_only_comments_and_empty_lines_of_python_do_not_count(tmp_path, before, 
     assert (read_file_version(str(tmp_path / "a.py")) == read_file_version(str(tmp_path / "b.py"))) is is_same
 
 
-def test_a_huge_file_counts_by_its_size_and_its_ends(tmp_path, monkeypatch):
+def test_a_huge_file_counts_in_full_and_matches_a_record_of_its_ends(tmp_path, monkeypatch):
     monkeypatch.setattr(file_versions, "MAX_READ_BYTES", 4)
     monkeypatch.setattr(file_versions, "_SAMPLE_BYTES", 2)
     texts = ["abcdef", "Xbcdef", "abcdeX", "abcXdef", "abXdef"]
     write_files(tmp_path, {text: text for text in texts})
-    first, *others = (read_file_version(str(tmp_path / text)) for text in texts)
-    assert [version == first for version in others] == [False, False, False, True]
+    versions = [read_file_version(str(tmp_path / text)) for text in texts]
+    assert len(set(versions)) == len(texts)
+    ends = hashlib.sha256(b"6\0abef").hexdigest()[:12]
+    assert [matches_version(ends, version) for version in versions] == [True, False, False, False, True]
+
+    def list_unequal(*versions):
+        return find_origin_differences([TrialOrigin("", Origin({"a": ((0, text),)})) for text in versions], []).unequal
+
+    assert list_unequal(ends, versions[0]) == []
+    assert list_unequal(ends, versions[1]) == list_unequal(ends, versions[0], versions[4]) == ["a"]
 
 
-@pytest.mark.parametrize("fault", ["missing", "refuses"])
-def test_the_project_is_the_same_if_git_cannot_read_it(tmp_path, monkeypatch, fault):
-    rules = {".gitignore": "*.csv\n!keep.csv\n/scratch\nbad\\\n", "exp/.gitignore": "local.py\n!own.csv"}
-    names = ["a.csv", "keep.csv", "scratch/a.py", "exp/local.py", "exp/own.csv", "exp/scratch/b.py", "mine.sh"]
-    write_files(tmp_path, COUNTED | LEFT_OUT | rules | dict.fromkeys([*names, "library/kept.csv"], ""))
-    git(tmp_path, "init")
-    git(tmp_path / "library", "init")
-    write_files(tmp_path, {".git/info/exclude": "mine.sh"})
-    with_git = read_project_files(tmp_path)
-    assert set(with_git) == {*COUNTED, "keep.csv", "exp/own.csv", "exp/scratch/b.py", "library/kept.csv"}
-    if fault == "missing":
-        monkeypatch.setenv("PATH", str(tmp_path / "nothing"))
-    else:
-        monkeypatch.setenv("GIT_TEST_ASSUME_DIFFERENT_OWNER", "1")
-        monkeypatch.setenv("GIT_CONFIG_GLOBAL", os.devnull)
-        monkeypatch.setenv("GIT_CONFIG_NOSYSTEM", "1")
-    assert read_project_files(tmp_path) == {name: replace(file, lacks_git=True) for name, file in with_git.items()}
-    assert find_project_root(tmp_path / "exp" / "scratch") == tmp_path
-    assert find_project_root(tmp_path / "scratch") == tmp_path / "scratch"
+def test_the_root_is_found_without_git(tmp_path, monkeypatch):
+    write_files(tmp_path, {".gitignore": "/scratch\nbad\\\n", "exp/.gitignore": "local*\n!local_too", "train.py": ""})
+    write_files(tmp_path, {".git/info/exclude": "mine"})
+    monkeypatch.setenv("PATH", str(tmp_path / "nothing"))
+    for folder in ("exp", "exp/scratch", "exp/local_too"):
+        assert find_project_root(tmp_path / folder) == tmp_path
+    for folder in ("scratch", "exp/local", "mine"):
+        assert find_project_root(tmp_path / folder) == tmp_path / folder
+    assert set(read_project_files(tmp_path)) == {"train.py"}
 
 
 def test_large_data_is_read_again_only_after_a_change(tmp_path, monkeypatch):

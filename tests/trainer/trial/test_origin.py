@@ -5,6 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
+import yaml
 
 from minrl.trainer.config.trunks import embed_trunk_configs
 from minrl.trainer.custom_code.loading import SEARCH_FOLDER_ENV_VAR
@@ -16,6 +17,7 @@ from minrl.trainer.trial.run import run_trial
 
 REWARD = """
 from pathlib import Path
+import yaml
 from origin_helper import POINTS
 
 def reward(response):
@@ -62,6 +64,7 @@ def test_the_base_model_is_evaluated_again_only_after_an_edit(start):
     assert measure_base_score("first") == measure_base_score("second") == 1
     assert len(list(Path("bases").rglob("final-*/metrics.json"))) == 1
     assert list_steps_of_versions("first") == {"origin_reward.py": [0], "src/origin_helper.py": [0], "weight.yaml": [0]}
+    assert read_origin(Path("first")).setup["pyyaml"][0][1].startswith(f"{yaml.__version__}~")
     Path("src/origin_helper.py").write_text("POINTS = 3")
     assert measure_base_score("third") == 3
 
