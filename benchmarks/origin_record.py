@@ -1,51 +1,64 @@
-"""Measures what the record of a custom trainer's project costs for each trial, also with ten times the files.
+"""Measures what the record of its origin costs a custom trainer's trial.
 
-python -m benchmarks.origin_record REPOSITORY
+    python -m benchmarks.origin_record PROJECT
+
+The commands run in a copy of the folder PROJECT: without a record, watched, and with a record of the whole project.
 """
 
 import os
 import shutil
-import subprocess
 import sys
 import tempfile
+import time
+from contextlib import nullcontext
 from pathlib import Path
 from statistics import median
 
-from minrl.sweeps.other_trainers.command_origin import CommandOrigin
+from minrl.sweeps.other_trainers.command_origin import WATCH_VARIABLE, CommandOrigin
+from minrl.sweeps.other_trainers.process import start_guarded_command
 from minrl.trainer.config import ProgramConfig, TrialConfig
 from minrl.trainer.records.directory import ORIGIN_FILE, TrialIdentity, TrialRecord
-from minrl.trainer.records.origin import read_origin
 
-REPEATS = 5
+REPEATS = 3
+OPENS = 50_000
+COMMANDS = {
+    "nothing": "true",
+    "import PyTorch and transformers": f"{sys.executable} -c 'import torch, transformers'",
+    "read the project's Python files": "find . -name '*.py' -exec cat -- {} + > /dev/null",
+    f"open one file {OPENS:,} times": f"{sys.executable} -c 'for _ in range({OPENS}): open(\"/etc/passwd\").close()'",
+}
 
 
-def measure_record(repository: Path, copies: int, folder: Path) -> tuple[int, float, int]:
-    """The recorded files, the processor seconds with git's, and the bytes of the record."""
-    project = folder / "project"
-    for copy in range(copies):
-        shutil.copytree(repository, project / str(copy), symlinks=True, ignore=shutil.ignore_patterns(".git"))
-    for arguments in (["init"], ["add", "--all"]):
-        subprocess.run(["git", *arguments], cwd=project, check=True, capture_output=True)
+def measure_command(command: str, project: Path, is_watched: bool | None) -> tuple[float, int]:
+    """The seconds with the command's own, and the bytes of the record. is_watched: None for no record."""
+    os.environ[WATCH_VARIABLE] = str(int(bool(is_watched)))
     config = TrialConfig(program=ProgramConfig(command="true", folder=str(project)))
-    record = TrialRecord(folder / "trial")
+    record = TrialRecord(Path(tempfile.mkdtemp(dir=project.parent)))
     record.create(config, TrialIdentity("sweep", "variant", 0, "id"), {})
-    seconds = []
-    for _ in range(REPEATS):
-        started_at = sum(os.times()[:4])
-        with CommandOrigin(config, record, "true", step=0):
-            pass
-        seconds.append(sum(os.times()[:4]) - started_at)
-    origin = read_origin(record.path)
-    assert origin is not None
-    return len(origin.files), median(seconds), (record.path / ORIGIN_FILE).stat().st_size
+    started_at = time.perf_counter()
+    with (
+        nullcontext() if is_watched is None else CommandOrigin(config, record, "true", step=0) as origin,
+        start_guarded_command(
+            command, record.path / "lock", project, os.environ, report=origin and origin.report
+        ) as running,
+    ):
+        assert running.wait(None) == 0
+    return time.perf_counter() - started_at, (record.path / ORIGIN_FILE).stat().st_size if origin else 0
 
 
 def main() -> None:
-    print("| Copies | Files | Processor seconds | Record, kB |\n|--:|--:|--:|--:|")
-    for copies in (1, 10):
-        with tempfile.TemporaryDirectory() as folder:
-            files, seconds, size = measure_record(Path(sys.argv[1]), copies, Path(folder))
-        print(f"| {copies} | {files:,} | {seconds:.2f} | {size / 1000:.0f} |")
+    with tempfile.TemporaryDirectory() as folder:
+        project = Path(folder, "project")
+        shutil.copytree(sys.argv[1], project, symlinks=True, ignore=shutil.ignore_patterns(".*"))
+        print("| Command | No record | Watched | Whole project |\n|---|--:|--:|--:|")
+        for name, command in COMMANDS.items():
+            cells = []
+            for is_watched in (None, True, False):
+                seconds, sizes = zip(
+                    *(measure_command(command, project, is_watched) for _ in range(REPEATS)), strict=True
+                )
+                cells.append(f"{median(seconds):.2f} s" + (f", {max(sizes) / 1000:.0f} kB" if any(sizes) else ""))
+            print(f"| {name} | {' | '.join(cells)} |")
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ from typing import Self
 
 from minrl.core.code_copy import read_from_copy
 from minrl.sweeps.other_trainers.open_calls import create_report, has_kernel_support
-from minrl.sweeps.planning.command_files import is_script, list_command_files, list_command_paths
+from minrl.sweeps.planning.command_files import list_command_files, list_command_paths
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.file_versions import (
     read_file_stamp,
@@ -33,7 +33,13 @@ from minrl.trainer.records.origin_recorder import (
     find_trial_root,
     list_commits,
 )
-from minrl.trainer.records.project_files import ProjectFile, locate_project_file, name_project_file, read_project_files
+from minrl.trainer.records.project_files import (
+    ProjectFile,
+    is_script,
+    locate_project_file,
+    name_project_file,
+    read_project_files,
+)
 from minrl.trainer.records.used_files import FileEvent, UsedFiles
 
 WATCH_VARIABLE = "MINRL_WATCH_FILES"

@@ -24,7 +24,6 @@ from minrl.sweeps.other_trainers.process import compile_mention
 from minrl.sweeps.planning.command_files import (
     find_named_files,
     hash_command_scripts,
-    is_script,
     list_possible_files,
 )
 from minrl.sweeps.planning.commands import format_shell_command
@@ -37,6 +36,7 @@ from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.file_changes import FileChanges, WatchedFile, WatchedFiles, record_watched_files
 from minrl.trainer.records.owner import is_command_running
 from minrl.trainer.records.plan import find_plan_file
+from minrl.trainer.records.project_files import is_script
 from minrl.trainer.records.source import read_trial_source
 
 _READS_OWN_NAME = re.compile(

@@ -60,6 +60,7 @@ _RECEIVE, _SEND, _SET_FLAGS, _CONTINUE, _SYNC_WAKE_UP = 0xC0502100, 0xC0182101, 
 _NOTIFICATION, _RESPONSE = struct.Struct("QIIiIQ6Q"), struct.Struct("QqiI")
 _AT_CWD, _MAX_PATH, _CLOSE_ON_EXEC = -100, 4096, 1
 _KERNEL_FOLDERS = ("/proc/", "/sys/", "/dev/")
+_BYTECODE = re.compile(r"(.*)/__pycache__/([^/.]+)\.[^/]*pyc")
 _Event = tuple[str, str, tuple[int, int, int] | None]
 _BLIND: _Event = ("blind", "", None)
 
@@ -153,6 +154,8 @@ class OpenCallReporter:
             path = os.path.join(start, path)
         if flags & os.O_PATH or (path.startswith(_KERNEL_FOLDERS) and not path.startswith("/dev/shm/")):
             return
+        if flags & os.O_ACCMODE == os.O_RDONLY and (bytecode := _BYTECODE.fullmatch(path)):
+            path = f"{bytecode[1]}/{bytecode[2]}.py"  # Python does not open an unchanged source
         try:
             status = os.stat(path)
         except OSError:

@@ -8,7 +8,6 @@ import os
 import re
 import shlex
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -27,7 +26,7 @@ from minrl.trainer.custom_code.file_hashes import hash_files
 from minrl.trainer.records.content_hashes import command_fingerprint, hash_json
 from minrl.trainer.records.directory import CODE_WARNINGS, PROGRAM_KEY, TrialRecord
 from minrl.trainer.records.file_changes import WATCHED_KEY, FileChanges, read_watched_files
-from minrl.trainer.records.project_files import SCRIPT_SUFFIXES
+from minrl.trainer.records.project_files import is_script
 
 NAMED_FILES_KEY = "named"  # in the entry `PROGRAM_KEY` of environment.json
 LABEL_INPUT = "the label of the variant"  # among the inputs of a command that has {variant}
@@ -79,14 +78,6 @@ def is_code(file: Path) -> bool:
     if find_copied_source(file) is not None:
         return True
     return (file.suffix.lower() in CONFIG_SUFFIXES or is_script(file)) and file.stat().st_size <= MAX_CODE_BYTES
-
-
-def is_script(file: Path) -> bool:
-    if file.suffix.lower() in SCRIPT_SUFFIXES:
-        return True
-    with suppress(OSError), open(file, "rb") as content:
-        return content.read(2) == b"#!"
-    return (find_copied_source(file) or b"").startswith(b"#!")
 
 
 def _find_files_in_values(config: TrialConfig, variant: str) -> dict[str, Path]:

@@ -108,7 +108,10 @@ def _iter_held_values(frame: FrameType) -> Iterator[object]:
 def _find_files(
     values: Iterable[object], folders: list[str], with_folders: bool = False, needs_path_sign: bool = True
 ) -> list[str]:
-    """The files that these values name, from one of the folders. A plain word is no path, unless it is an argument."""
+    """The files that these values name, from one of the folders. A plain word is no path, unless it is an argument.
+
+    A folder that is read as a whole or through a pattern is among them, with a final slash.
+    """
     files = []
     for text in _iter_texts(values):
         if needs_path_sign and not with_folders and "." not in text and "/" not in text:
@@ -118,10 +121,11 @@ def _find_files(
             if os.path.isfile(path):
                 files.append(path)
             elif "*" in os.path.basename(text) and "." in os.path.basename(text) and " " not in text:
-                files += islice(filter(os.path.isfile, glob.iglob(path)), MAX_FOLDER_FILES)
+                matches = list(islice(filter(os.path.isfile, glob.iglob(path)), MAX_FOLDER_FILES))
+                files += [*matches, *{os.path.dirname(match) + "/" for match in matches}]
             elif with_folders and os.path.isdir(path) and not Path(folder).is_relative_to(path):
                 below = (os.path.join(top, name) for top, _, names in os.walk(path) for name in sorted(names))
-                files += islice(below, MAX_FOLDER_FILES)
+                files += [path + "/", *islice(below, MAX_FOLDER_FILES)]
     return files
 
 

@@ -29,7 +29,9 @@ from minrl.trainer.custom_code.file_versions import (
 )
 
 MAX_FILES = 5000  # recorded for each module
-_EVENTS = frozenset({"open", "sqlite3.connect", "os.rename", "exec", "subprocess.Popen", "os.system"})
+_EVENTS = frozenset(
+    {"open", "sqlite3.connect", "os.rename", "exec", "subprocess.Popen", "os.system", "os.listdir", "os.scandir"}
+)
 _IMPORT = re.compile(rb"^\s*(?:from\s+(\w+)|import\s+([\w., ]+))", re.MULTILINE)
 _LIBRARY_PREFIXES = ("<", sysconfig.get_path("stdlib") + os.sep, str(OWN) + os.sep)
 _PROGRAM_FOLDERS = ("/bin/", "/usr/bin/", "/usr/local/bin/", os.path.dirname(sys.executable) + os.sep)
@@ -46,6 +48,7 @@ class FileRead(NamedTuple):
 
 # By the file of each custom module: that file, and those that its code has read.
 recorded_reads: dict[str, dict[str, FileRead]] = {}
+_listings: dict[str, dict[str, list[str]]] = {}  # by module: the entries of each folder when it first listed them
 _written: OrderedDict[str, None] = OrderedDict()  # by custom code; the oldest come first
 
 
@@ -72,7 +75,7 @@ def import_recorded(importer: Callable[[], ModuleType]) -> ModuleType:
 
 def list_loaded_files() -> dict[str, FileRead]:
     """The custom modules of this process and the files that they have read, by path. Their outputs are left out."""
-    imported = {getattr(module, "__dict__", {}).get("__file__") for module in sys.modules.copy().values()}
+    imported = _list_imported_files()
     if parent := next((module for module in recorded_reads.copy() if module in imported), None):
         for access in take_child_accesses():
             _record_child_access(recorded_reads[parent], access)
@@ -81,6 +84,20 @@ def list_loaded_files() -> dict[str, FileRead]:
     )
     by_age = sorted(reads, key=lambda read: read[1].stamp or ())
     return {path: read for path, read in by_age if path not in _written}
+
+
+def list_listed_folders() -> dict[str, list[str]]:
+    """The entries of the folders that the custom modules of this process have listed, by path."""
+    imported = _list_imported_files()
+    return {path: names for module in imported & _listings.keys() for path, names in _listings[module].copy().items()}
+
+
+def list_outputs() -> list[str]:
+    return list(_written.copy())
+
+
+def _list_imported_files() -> set[str]:
+    return {getattr(module, "__dict__", {}).get("__file__", "") for module in sys.modules.copy().values()}
 
 
 def list_imported_names(loaded: Mapping[str, FileRead]) -> set[str]:
@@ -110,6 +127,11 @@ def _record_event(event: str, arguments: tuple[Any, ...], frame: FrameType) -> N
         file = getattr(arguments[0], "co_filename", "<")
         if not _is_library(file) and (_find_custom_caller(frame) or _is_in_recorded_import(frame)):
             _record_module(file, [arguments[0]])
+        return
+    if event in ("os.listdir", "os.scandir"):
+        is_import = frame.f_code.co_filename.startswith("<frozen importlib")
+        if not is_import and (module := _find_custom_caller(frame)) is not None:
+            _record_mention(module, os.path.abspath(os.fsdecode(arguments[0] or ".")) + "/")
         return
     if event in ("subprocess.Popen", "os.system"):
         if (module := _find_custom_caller(frame)) is not None:
@@ -144,11 +166,18 @@ def _record_child_access(reads: dict[str, FileRead], access: ChildAccess) -> Non
 
 
 def _record_mention(module: str, file: str) -> None:
-    """Compiled code or another program may read or write this file. A Python file is only read."""
+    """Compiled code or another program may read or write this file. A Python file is only read.
+
+    A final slash means a folder that is listed.
+    """
     if module not in recorded_reads or file.startswith(_PROGRAM_FOLDERS) or _is_library(file) or file in _written:
         return
-    if (path := _find_recorded_path(file, is_database=False)) is not None:
+    if (path := _find_recorded_path(file, is_database=False)) is None:
+        return
+    if not file.endswith("/"):
         _record_read(recorded_reads[module], path, is_database=not path.endswith(".py"))
+    elif path not in _listings[module] and len(_listings[module]) < MAX_FILES:
+        _listings[module][path] = os.listdir(path)
 
 
 def _find_recorded_path(name: str, is_database: bool) -> str | None:
@@ -173,6 +202,7 @@ def _record_module(file: str, codes: Iterable[CodeType]) -> None:
     """A module that runs again also forgets what it has read."""
     if (version := read_file_version(file)) is not None:
         recorded_reads[file] = {os.path.abspath(file): FileRead(version, read_file_stamp(file))}
+        _listings[file] = {}
         for code in codes:
             if code.co_filename == file:
                 _get_call_watcher().watch(code)

@@ -37,12 +37,12 @@ class Origin:
         setup: Data, models, libraries and the type of GPU.
         commits: Of the project's repository, only for readers.
         is_whole_project: `files` has all of the project, because minrl could not see what the trainer read.
-        named: The files that a custom trainer's command names.
+        named: The files that its settings, or a custom trainer's command, name.
         possible_outputs: The files that the trial may have written, although minrl could not see it.
         changed: The files that were written while the trial ran, by anyone, with their version at its end.
         lacks_git: The whole project was listed without git. With git, a record lacks the files that git ignores.
-        written: The trial's outputs, with their versions at its end. `UNKNOWN_VERSION` if it has changed an existing
-            content, as of a cache.
+        written: The trial's outputs, with their versions at its end, and empty texts until then. `UNKNOWN_VERSION` if
+            it has changed an existing content, as of a cache.
         folders: `hash_entry_names` of each folder that it has listed or read from. It shows which files did not exist.
         packages: For each installed package in `setup`, its folders site-packages. That of minrl has an empty name.
     """
@@ -67,6 +67,8 @@ class Origin:
         """Whether `folders` shows that this file did not exist."""
         path = Path(name)
         for folder, entry in zip(path.parents, reversed(path.parts), strict=False):
+            if entry == "~":  # the home folder is not in the project
+                break
             if (entries := self.folders.get(str(folder))) is not None:
                 return hash_entry_names([entry]) not in entries and name not in self.files
         return False

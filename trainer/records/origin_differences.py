@@ -125,11 +125,14 @@ def _is_explained_by_writers(
     """Whether the trials agree on a file that some trial writes. All versions that trials have `left` count as one."""
     if UNKNOWN_VERSION in left:
         return True
-    histories = [
-        (trial, ((0, trial.origin.written[name]),) if name in trial.origin.written else trial.origin.files[name])
-        for trial in trials
-        if name in trial.origin.written or (name in trial.origin.files and name not in trial.origin.changed)
-    ]
+    histories = []
+    for trial in trials:
+        origin = trial.origin
+        is_input = name not in origin.written or name not in origin.named  # a named file is recorded at the start
+        if name in origin.files and name not in origin.changed and is_input:
+            histories.append((trial, origin.files[name]))
+        elif origin.written.get(name):
+            histories.append((trial, ((0, origin.written[name]),)))
     return _agree(histories, [*edits, AcceptedEdit(name, tuple(left))])
 
 

@@ -12,12 +12,14 @@ from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.config.hub import find_cached_model_commit
 from minrl.trainer.config.machine import find_local_model_folder
-from minrl.trainer.custom_code.dependencies import list_parameter_files
+from minrl.trainer.custom_code.dependencies import list_custom_source_files, list_parameter_files
 from minrl.trainer.custom_code.file_reads import (
     FileRead,
     is_written_by_custom_code,
     list_imported_names,
+    list_listed_folders,
     list_loaded_files,
+    list_outputs,
 )
 from minrl.trainer.custom_code.file_versions import (
     VERSION_DIGITS,
@@ -32,13 +34,20 @@ from minrl.trainer.records.content_hashes import pretrained_model_hash
 from minrl.trainer.records.data_versions import hash_datasets
 from minrl.trainer.records.directory import BASE_WEIGHTS_KEY, TrialRecord
 from minrl.trainer.records.environment import find_package_version, list_gpu_names
-from minrl.trainer.records.origin import UNKNOWN_VERSION, Origin, read_origin, start_histories, write_origin
+from minrl.trainer.records.origin import (
+    UNKNOWN_VERSION,
+    Origin,
+    hash_entry_names,
+    read_origin,
+    start_histories,
+    write_origin,
+)
 from minrl.trainer.records.origin_differences import GPU_TYPE
 from minrl.trainer.records.packages import SiteFolder, list_own_sites, read_package_versions
 from minrl.trainer.records.project_files import (
-    SCRIPT_SUFFIXES,
     ProjectFile,
     find_project_root,
+    is_script,
     name_project_file,
     read_named_folders,
 )
@@ -99,7 +108,9 @@ class OriginRecorder:
         if BASE_WEIGHTS_KEY in environment:
             setup[f"the weights of base model {environment.get(BASE_ID, '')[:8]}"] = environment[BASE_WEIGHTS_KEY]
         self._libraries = setup.keys()
-        started = Origin(setup=start_histories(setup), commits=list_commits(self._root))
+        sources = list_custom_source_files(config) if self._has_custom_code else ()
+        named = frozenset(name_project_file(path, self._root) for path in (*sources, *self._declared))
+        started = Origin(setup=start_histories(setup), commits=list_commits(self._root), named=named)
         self.origin = (read_origin(record.path) or Origin()).rewind(step).extend(step, started)
         write_origin(record, self.origin)
 
@@ -126,11 +137,24 @@ class OriginRecorder:
         loaded = Origin(
             start_histories(versions), setup, possible_outputs=frozenset(changed), changed=changed, packages=packages
         )
-        origin = self.origin.extend(step, loaded)
+        origin = self.origin.extend(step, loaded).extend(step, self._describe_listed_folders())
         origin = replace(origin, files={name: history for name, history in origin.files.items() if name not in gone})
         if origin != self.origin:
             self.origin = origin
             write_origin(self._record, origin)
+
+    def _describe_listed_folders(self) -> Origin:
+        """Shows which files were new to the trial, apart from its own outputs. Temporary folders are left out."""
+        listings = {path: names for path, names in list_listed_folders().items() if os.path.isdir(path)}
+        prefixes = tuple(path + os.sep for path in listings)
+        outputs = (path for path in list_outputs() if path.startswith(prefixes) and os.path.exists(path))
+        folders = {name_project_file(path, self._root): names for path, names in listings.items()}
+        return Origin(
+            written={name_project_file(path, self._root): UNKNOWN_VERSION for path in outputs},
+            folders={
+                name: hash_entry_names(names) for name, names in folders.items() if name not in self.origin.folders
+            },
+        )
 
     def _list_packages(self, imported: set[str]) -> list[str]:
         """The installed packages with these top-level names, besides the trainer's own libraries."""
@@ -152,7 +176,7 @@ def describe_project(
     versions = read_file_versions(names.values())
     for name, path in names.items():
         if (version := versions[path]) is not None:
-            is_users = found[name].is_users if name in found else name.lower().endswith(SCRIPT_SUFFIXES)
+            is_users = found[name].is_users if name in found else is_script(Path(path))
             found[name] = ProjectFile(version, read_file_stamp(path), is_users)
     origin = Origin(
         start_histories({name: file.version for name, file in found.items()}),

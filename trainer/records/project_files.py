@@ -3,6 +3,7 @@
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 from itertools import islice
@@ -10,6 +11,7 @@ from pathlib import Path
 
 import psutil
 
+from minrl.core.code_copy import find_copied_source
 from minrl.trainer.custom_code.file_versions import (
     FileStamp,
     read_file_stamp,
@@ -41,6 +43,14 @@ class ProjectFile:
     version: str
     stamp: FileStamp | None
     is_users: bool
+
+
+def is_script(file: Path) -> bool:
+    if file.suffix.lower() in SCRIPT_SUFFIXES:
+        return True
+    with suppress(OSError), open(file, "rb") as content:
+        return content.read(2) == b"#!"
+    return (find_copied_source(file) or b"").startswith(b"#!")
 
 
 def find_project_root(folder: Path) -> Path:
@@ -114,7 +124,7 @@ def read_project_files(root: Path) -> dict[str, ProjectFile]:
     stamps = {name: read_file_stamp(path) for name, path in paths_by_name.items()}
     versions = read_file_versions(paths_by_name.values())
     return {
-        name: ProjectFile(version, stamps[name], name in tracked or name.lower().endswith(SCRIPT_SUFFIXES))
+        name: ProjectFile(version, stamps[name], name in tracked or is_script(Path(path)))
         for name, path in paths_by_name.items()
         if (version := versions[path]) is not None and not _is_minrl_file(path)
     }

@@ -18,8 +18,10 @@ from minrl.trainer.records.project_files import MAX_FILES_IN_FOLDER, FileNamer
 
 MAX_FILES = 20_000  # that are recorded one by one. Further ones count through their folder
 _SYSTEM_PATH = re.compile(r"/(?:etc|run|bin|sbin|lib\w*|usr(?!/src/)|var/(?:cache|lib|run)|snap|nix)/")
-_NO_INPUT = re.compile(r"/(?:\.git/|\.env(?:\.[^/]*)?$|\.minrl-|pyvenv\.cfg$)|\.(?:dist|egg)-info(?:/|$)|\.pth$")
-_BYTECODE = re.compile(r"(.*)/__pycache__/([^/.]+)\.[^/]*pyc")
+_NO_INPUT = re.compile(
+    r"/(?:\.git/|__pycache__/|\.env(?:\.[^/]*)?$|\.minrl-|pyvenv\.cfg$)|\.(?:dist|egg)-info(?:/|$)|\.pth$"
+)
+_ENVIRONMENT_PART = re.compile(r"/(?:bin|lib\w*|share|include|etc|ssl|conda-meta)/")
 _HUB_FILE = re.compile(r"/(?:models|datasets)--([^/]+)/snapshots/([0-9a-f]{40})/")
 
 
@@ -69,12 +71,6 @@ class UsedFiles:
     def _add_event(self, event: FileEvent) -> None:
         kind, path, stamp = event
         path = os.path.realpath(path) if "/../" in path else os.path.normpath(path)
-        if "/__pycache__/" in path:  # Python opens only this file while the source is unchanged
-            if kind != "read" or (match := _BYTECODE.fullmatch(path)) is None:
-                return
-            path = f"{match[1]}/{match[2]}.py"
-            if (stamp := read_file_stamp(path)) is None:
-                return
         is_read = kind in ("read", "run")
         if (path + "/").startswith(self._skipped) or _NO_INPUT.search(path):
             return
@@ -97,7 +93,8 @@ class UsedFiles:
 
     def _is_users(self, path: str) -> bool:
         """Whether it is no part of the system or of a Python installation, and no hidden file outside the project."""
-        if self._find_environment(os.path.dirname(path)) is not None:
+        environment = self._find_environment(os.path.dirname(path))
+        if environment and _ENVIRONMENT_PART.match(path.removeprefix(environment) + "/"):
             return False
         if path.startswith((f"{self._root}/", *self._named)):
             return True

@@ -187,6 +187,7 @@ def test_an_edit_during_the_last_trial_is_named(project):
     assert CONFIG in line
 
 
+@both_trainers
 def test_a_new_file_counts_once_a_trial_reads_it(project):
     project.append(project.main, "import glob\nfor name in glob.glob('conf/*'):\n    open(name).close()\n")
     project.variants = ["a"]

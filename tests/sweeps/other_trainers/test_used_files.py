@@ -148,6 +148,14 @@ def test_outputs_and_caches_are_no_edits_whatever_their_names(commands):
     assert commands.list_differences() == ["prepared.csv"]
 
 
+def test_an_existing_file_in_the_home_folder_is_not_new(commands, monkeypatch):
+    monkeypatch.setenv("HOME", str(commands.root.parent))
+    commands.write({"../data/b.csv": ""})
+    commands.run("true")
+    assert "~/data/b.csv" in commands.run("cat $HOME/data/b.csv").files
+    assert commands.list_differences() == []
+
+
 def test_an_edit_that_is_undone_before_the_trial_ends_counts(commands):
     def wait_for(name):
         while not (commands.root / name).exists():
