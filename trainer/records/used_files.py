@@ -19,7 +19,8 @@ from minrl.trainer.records.project_files import MAX_FILES_IN_FOLDER, FileNamer
 MAX_FILES = 20_000  # that are recorded one by one. Further ones count through their folder
 _SYSTEM_PATH = re.compile(r"/(?:etc|run|bin|sbin|lib\w*|usr(?!/src/)|var/(?:cache|lib|run)|snap|nix)/")
 _NO_INPUT = re.compile(
-    r"/(?:\.git/|__pycache__/|\.env(?:\.[^/]*)?$|\.minrl-|pyvenv\.cfg$)|\.(?:dist|egg)-info(?:/|$)|\.pth$"
+    r"/(?:\.git/|__pycache__/|\.env(?:\.[^/]*)?$|\.minrl-|minrl-code-|pyvenv\.cfg$)"
+    r"|\.(?:dist|egg)-info(?:/|$)|-packages/[^/]*\.pth$"
 )
 _ENVIRONMENT_PART = re.compile(r"/(?:bin|lib\w*|share|include|etc|ssl|conda-meta)/")
 _HUB_FILE = re.compile(r"/(?:models|datasets)--([^/]+)/snapshots/([0-9a-f]{40})/")

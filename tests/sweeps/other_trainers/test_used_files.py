@@ -71,7 +71,7 @@ def commands(tmp_path):
         ("cat data/test.csv", "data/test.csv"),
         ("cd data; sort < ../data/test.csv", "data/test.csv"),
         ("cat ../shared/'two words'", "../shared/two words"),
-        ("cat results/weights.bin", "results/weights.bin"),
+        ("cat results/weights.pth", "results/weights.pth"),
         ("exec 3<> lookup.db", "lookup.db"),  # as SQLite opens a file that it only reads
         (f"{PYTHON} -c 'import helper'", "helper.py"),
     ],
