@@ -143,8 +143,11 @@ class CommandOrigin:
             write_origin(self._record, origin)
 
     def _is_chosen_by_value(self, name: str) -> bool:
-        """Whether a value is this file's name without its suffix, as ``idea: b`` for conf/b.yaml."""
-        return Path(name).stem in (self._variant, *self._config.program.values.values())
+        """Whether a value names this file without its suffix, as ``b`` for conf/b.yaml and ``my.b:f`` for my/b.py."""
+        path, texts = Path(name), [self._variant, *map(str, self._config.program.values.values())]
+        if path.suffix == ".py":
+            texts += [text.partition(":")[0].rpartition(".")[2] for text in texts]
+        return path.stem in texts and not path.stem.isdigit()  # a number is more likely that of a new shard
 
     def _describe_start(self) -> Origin:
         versions = read_file_versions(list(map(str, self._named_files)))
