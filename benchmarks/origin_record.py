@@ -39,7 +39,7 @@ def measure_command(command: str, project: Path, is_watched: bool | None) -> tup
     with (
         nullcontext() if is_watched is None else CommandOrigin(config, record, "true", step=0) as origin,
         start_guarded_command(
-            command, record.path / "lock", project, os.environ, report=origin and origin.report
+            command, record.path / "lock", project, os.environ, report=origin.report if origin else None
         ) as running,
     ):
         assert running.wait(None) == 0

@@ -174,7 +174,7 @@ class CommandOrigin:
 
     def _list_project_changes(self) -> dict[str, str]:
         """A possible output also counts if it was written with equal content."""
-        changes = {}
+        changes: dict[str, str] = {}
         for name, file in self._project.items():
             path = locate_project_file(name, self._root)
             is_changed = (

@@ -83,7 +83,10 @@ class EditReview:
 
     @property
     def plan_entry(self) -> dict[str, Any]:
-        edits_by_key = {ACCEPTED_EDITS_KEY: self.accepted, OPEN_EDITS_KEY: self.open}
+        edits_by_key: dict[str, Sequence[AcceptedEdit | OpenEdit]] = {
+            ACCEPTED_EDITS_KEY: self.accepted,
+            OPEN_EDITS_KEY: self.open,
+        }
         return {key: [edit._asdict() for edit in edits] for key, edits in edits_by_key.items() if edits}
 
 
