@@ -142,7 +142,8 @@ def _read_private_files(runs: Runs, logs: bool, code: bool) -> dict[str, bytes]:
             f"logs and code come from trial folders, which {runs.sweep!r} lacks here: export without them"
         )
     if code and (names := {file.name for trial in runs.folders.values() for file in list_withheld_code(trial)}):
-        print_note_once(f"left out, because private or ignored by git: {escape_unprintable(', '.join(sorted(names)))}")
+        files = escape_unprintable(", ".join(sorted(names)))
+        print_note_once(f"left out, because private, ignored by git, or with a short secret: {files}")
     folder = f"{sweep_folder_name(runs.sweep)}/trials"
     return {
         f"{folder}/{record.identity().folder}/{file.relative_to(record.path).as_posix()}": read_masked_file(

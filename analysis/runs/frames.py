@@ -16,7 +16,7 @@ from minrl.analysis.runs.setups import SETUP_COLUMNS, add_setup_columns
 from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.history import MetricHistory
 from minrl.core import keys
-from minrl.core.masking import find_secrets, mask_secrets
+from minrl.core.masking import find_secrets, mask_for_name, mask_secrets
 from minrl.core.values import (
     format_axis_values,
     format_scalar,
@@ -191,7 +191,7 @@ def _build_run_row(run: StoredRun, axes: Mapping[str, Any]) -> dict[str, Any]:
 
 def parse_axes_tag(text: str | None) -> dict[str, Any]:
     """The values of the axes from the tag `keys.TAG_AXES`. Earlier versions stored some numbers as text ("1e-6")."""
-    values = mask_secrets(json.loads(text or "{}"), "axes")
+    values = mask_for_name(json.loads(text or "{}"))
     return {name: parse_scalar(value) if isinstance(value, str) and value else value for name, value in values.items()}
 
 

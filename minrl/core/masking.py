@@ -18,6 +18,8 @@ from minrl.core.secret_names import NO_SECRET, Suspicion, is_secret, looks_like_
 MASK = "MASKED"  # a plain word in YAML, in overrides, in the shell and in Markdown
 _MIN_KNOWN_LENGTH = 3  # a shorter secret would match any text
 _MAX_PLAIN_LENGTH = 256  # a longer value in a text is masked without a look, so that no text is scanned many times
+# In a plan, their keys are labels and no names of settings.
+_LABELLED_SECTIONS = ("variants", "settings.inputs", "evaluations", "trials.evaluations")
 _HASHED_MASK = re.compile(rf"{MASK}-[0-9a-f]{{4,}}")
 
 _LOGIN = re.compile(
@@ -68,6 +70,11 @@ def mask_secrets[T](value: T, name: str = "", *, known: Collection[str] = (), on
     return masked
 
 
+def mask_for_name[T](value: T) -> T:
+    """Settings from which a name is built, as a mapping or as ``name=value``. Each secret gets its own mask."""
+    return mask_secrets(value, "axes")
+
+
 def mask_certain_secrets[T](value: T, name: str = "") -> T:
     """`value` without the secrets that play no part in an identity. Guessed ones stay, so never print the result."""
     masked: T = _replace_secrets(value, name, lambda secret, is_certain: MASK if is_certain else secret, ())
@@ -84,15 +91,18 @@ def drop_mask_hashes(text: str) -> str:
     return _HASHED_MASK.sub(MASK, text)
 
 
-def find_secrets(value: object, name: str = "") -> set[str]:
-    """The texts that `mask_secrets` masks."""
-    found: set[str] = set()
+def find_secrets(value: object, name: str = "", *, known: Collection[str] = (), only_quoted: bool = False) -> set[str]:
+    """The texts that `mask_secrets` masks. `known` and `only_quoted` apply to a text."""
+    found = {form for secret in known for form in _list_encodings(secret) if form in str(value)}
 
     def collect(secret: str, is_certain: bool) -> str:
         found.update((secret, secret.rpartition(" ")[2] if secret.startswith(("Bearer ", "Basic ")) else secret))
         return MASK
 
-    _replace_secrets(value, name, collect, ())
+    if only_quoted and isinstance(value, str):
+        _replace_in_text(value, collect, (), only_quoted)
+    else:
+        _replace_secrets(value, name, collect, ())
     return found
 
 
@@ -113,7 +123,7 @@ def _replace_secrets(value: Any, name: str, replace: _Replace, known: Collection
     if name == "axes":
         return _replace_secrets(value, "", lambda secret, is_certain: replace(secret, False), known)
     if isinstance(value, Mapping):
-        if name in ("variants", "settings.inputs"):  # in a plan, their keys are labels and no names of settings
+        if name in _LABELLED_SECTIONS:
             return {label: _replace_secrets(item, "", replace, known) for label, item in value.items()}
         return {  # a key may name a grid cell
             _replace_secrets(key, "axes", replace, ()): _replace_secrets(item, _join_names(name, key), replace, known)

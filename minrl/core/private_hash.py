@@ -3,7 +3,8 @@
 import hmac
 import os
 import secrets
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
 
@@ -13,6 +14,8 @@ KEY_VARIABLE = "MINRL_MASK_KEY"
 KEY_FILE = "mask_key"
 HASH_DIGITS = 8
 
+_sweep_key: str | None = None
+
 
 def hash_privately(text: str) -> str:
     return hmac.digest(os.fsencode(read_mask_key()), text.encode(errors="surrogatepass"), "sha256").hex()[:HASH_DIGITS]
@@ -20,7 +23,18 @@ def hash_privately(text: str) -> str:
 
 def read_mask_key() -> str:
     """That of `KEY_VARIABLE`, or else a random one that stays in the user's cache folder."""
-    return os.environ.get(KEY_VARIABLE) or _read_or_create_key(cache_folder())
+    return _sweep_key or os.environ.get(KEY_VARIABLE) or _read_or_create_key(cache_folder())
+
+
+@contextmanager
+def use_mask_key(key: str | None) -> Iterator[None]:
+    """Gives a trial's process the key of its sweep, because its machine may have another."""
+    global _sweep_key
+    earlier, _sweep_key = _sweep_key, key
+    try:
+        yield
+    finally:
+        _sweep_key = earlier
 
 
 @cache

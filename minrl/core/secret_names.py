@@ -51,7 +51,7 @@ _WORD = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|\d+")
 
 # Switches, small numbers, placeholders, variables of the shell, and masks.
 NO_SECRET = re.compile(
-    r"(?i:|null|none|true|false|yes|no)|-?\d{1,4}(?:\.\d+)?|\{[\w.]+\}|\$[A-Z_][A-Z\d_]*|\$[{(].*|MASKED.*"
+    r"(?i:|null|none|true|false|yes|no)|-?\d{1,4}(?:\.\d+)?|\{[\w.]+\}|\$[A-Z_][A-Z\d_]*|\$\d|\$[{(].*|MASKED.*"
 )
 _KEY_LIKE = re.compile(r"[\w+/.:~@!#$%^&*-]{6,}=*")
 _WORDS_OR_NUMBER = re.compile(

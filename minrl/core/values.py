@@ -19,7 +19,7 @@ import yaml
 from minrl.core.encodings import decode_text, fix_surrogates
 from minrl.core.errors import ConfigError
 from minrl.core.limits import MAX_NESTING, MAX_YAML_BYTES, LimitError, check_value_count, make_nesting_error
-from minrl.core.masking import mask_secrets
+from minrl.core.masking import mask_for_name
 
 _KEYWORDS = {"": None, "~": None, "null": None, "true": True, "false": False}  # also as Null and NULL
 _INT = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
@@ -157,7 +157,7 @@ def format_axis_values(values: Mapping[str, object]) -> list[str]:
 
     Different combinations of values always have different texts. Secrets are masked.
     """
-    names, masked = _shorten_dotted_names(values), mask_secrets(values, "axes")
+    names, masked = _shorten_dotted_names(values), mask_for_name(values)
     return [f"{names[key]}={_quote_if_ambiguous(format_scalar(value))}" for key, value in masked.items()]
 
 

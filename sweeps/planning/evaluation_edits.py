@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError
+from minrl.core.masking import mask_for_name
 from minrl.core.values import pluralize
 from minrl.sweeps.file.overrides import format_override, format_override_value
 from minrl.sweeps.file.spec import MAX_LABEL_LENGTH, SweepSpec
@@ -26,9 +27,11 @@ from minrl.trainer.custom_code.static_analysis import names_used_by_custom_code
 from minrl.trainer.custom_code.task_loading import data_paths
 from minrl.trainer.evaluation.named import FINAL_SETTINGS, HELDOUT_SETS
 from minrl.trainer.evaluation.settings import is_dataset_task
+from minrl.trainer.records.content_hashes import hash_json
 from minrl.trainer.records.input_hashes import hash_trial_data
 from minrl.trainer.records.recipes import Recipe, diff_settings
 
+_MAX_NAME_LENGTH = MAX_LABEL_LENGTH - 10
 _COLUMNS = "task.params.columns."
 _HELDOUT_KEY = re.compile(r"task\.params\.(eval(\..+)?|group_by|columns\.(?!train(\.|$)).+)")
 
@@ -181,12 +184,15 @@ def _get_group(override: str) -> str | None:
 
 def name_evaluation(words: Sequence[str], settings: Sequence[str], taken: Collection[str] = ()) -> str:
     """A name such as ``svamp_temperature-0.6``. `words` stand for the held-out sets among `settings`."""
-    parts = list(words)
-    for setting in settings:
+    parts, masked = mask_for_name(list(words)), mask_for_name(list(settings))
+    for setting in masked:
         key, value = override_key(setting), setting.partition("=")[2]
         if _get_group(setting) != HELDOUT_SETS:
             parts.append(f"{key.rpartition('.')[2].removeprefix('final_')}-{value.strip(chr(39))}")
-    name = re.sub(r"[^A-Za-z0-9_.-]", "_", "_".join(parts)).lstrip("_.-")[: MAX_LABEL_LENGTH - 10] or "other"
+    name = re.sub(r"[^A-Za-z0-9_.-]", "_", "_".join(parts)).lstrip("_.-") or "other"
+    if len(name) > _MAX_NAME_LENGTH and masked != list(settings):  # the cut must not make two masks equal
+        name = f"{name[: _MAX_NAME_LENGTH - 9]}-{hash_json([parts, masked])[:8]}"
+    name = name[:_MAX_NAME_LENGTH]
     while name in taken:
         name += "_edited"
     return name

@@ -3,12 +3,13 @@
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from dataclasses import asdict, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.keys import EVALUATIONS
+from minrl.core.masking import MASK, is_masked, mask_certain_secrets
 from minrl.core.values import pluralize
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.choices import PlanChoices
@@ -42,7 +43,7 @@ def read_planned_evaluations(plan: Mapping[str, Any] | None) -> dict[str, NamedE
 
 def build_evaluations_entry(evaluations: Sequence[NamedEvaluation]) -> dict[str, Any]:
     """The entry of plan.json that `read_planned_evaluations` reads."""
-    return {EVALUATIONS: {evaluation.name: asdict(evaluation) for evaluation in evaluations}} if evaluations else {}
+    return {EVALUATIONS: {evaluation.name: evaluation.to_dict() for evaluation in evaluations}} if evaluations else {}
 
 
 def list_evaluated_configs(trial: PlannedTrial) -> list[TrialConfig]:
@@ -81,9 +82,9 @@ def plan_evaluations(
         wanted = {name: named for name, named in wanted.items() if named.settings or name not in ever_added}
     for name, settings in choices.added_evaluations.items():
         same_name = (planned | wanted).get(name)
-        if same_name is not None and same_name.settings != settings:
+        if same_name is not None and mask_certain_secrets(same_name.settings) != mask_certain_secrets(settings):
             raise ConfigError(f"{spec.name} has an evaluation {name} with other settings: choose another --name")
-        wanted[name] = same_name or NamedEvaluation(name, settings, is_added=True)
+        wanted[name] = replace(same_name or NamedEvaluation(name, (), is_added=True), settings=settings)
     if wanted and spec.program is not None:
         raise ConfigError(f"{spec.name} has a custom trainer: evaluate its models with the key `evaluate`")
     submission = get_submission_file(sweep_dir, (plan or {}).get(SUBMISSION_KEY, ""))
@@ -93,7 +94,8 @@ def plan_evaluations(
         allowed = [*spec.allowed_code, *choices.allow_code]
         allowed += list_modules_in_overrides(named.settings) if is_from_user else []
         try:
-            planned[name] = _check_evaluation(named, trials, allowed, None if named.is_added else spec.folder)
+            checked = _check_evaluation(named, trials, allowed, None if named.is_added else spec.folder)
+            planned[name] = checked.keep_secrets_out(earlier.get(name))
         except ConfigError as error:
             message = f"evaluation {name}: {error}"
             if named.is_added and name not in choices.added_evaluations:
@@ -123,6 +125,10 @@ def _check_evaluation(
 ) -> NamedEvaluation:
     """The evaluation with its inputs and its left-out problems. allowed, folder: as in `check_task_code_allowed`."""
     _reject_unused_settings(named.settings)
+    if masked := next(filter(is_masked, named.settings), None):
+        raise ConfigError(
+            f"the secret in {override_key(masked)} was masked for sharing: replace {MASK} with your own value"
+        )
     inputs: dict[str, str] = {}
     tasks: dict[str, tuple[PlannedTrial, TaskConfig]] = {}
     for trial in {trial.identity.point: trial for trial in trials}.values():

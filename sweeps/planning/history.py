@@ -2,16 +2,23 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.sweeps.planning.ledger import list_trial_folders
-from minrl.sweeps.planning.plan_settings import read_planned_configs, read_planned_inputs, with_seeds
+from minrl.sweeps.planning.plan_settings import (
+    make_cell_key,
+    read_cell_settings,
+    read_planned_configs,
+    read_planned_inputs,
+    with_seeds,
+)
 from minrl.sweeps.planning.submissions import SubmissionRecord, read_submissions
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
+from minrl.trainer.records.hidden_edits import find_hidden_edits
 from minrl.trainer.records.plan import read_plan
 
 RETRAININGS_KEY = "retrainings"  # in plan.json: for each retraining, oldest first, the new id of each former one
@@ -47,6 +54,7 @@ class StoredTrial:
     environment: its environment.json. Empty if the trial has not begun, or if its record is lost.
     submitted_inputs: the hashes of the inputs with which a submission last kept it.
     submission: that submission. is_planned: whether it is the newest one.
+    former: `Recipe.former`, as far as only the submissions show it.
     """
 
     folder: Path
@@ -56,6 +64,7 @@ class StoredTrial:
     submitted_inputs: Mapping[str, str]
     submission: SubmissionRecord | None = None
     is_planned: bool = False
+    former: Mapping[str, Any] = field(default_factory=dict)
 
 
 def read_history(sweep_dir: Path) -> SweepHistory:
@@ -80,14 +89,34 @@ def read_stored_trials(history: SweepHistory) -> list[StoredTrial]:
         trials |= {
             trial.folder.name: trial for trial in _iter_planned_trials(plan, unread, sweep_dir, last_submissions)
         }
-    replaced_ids, stored = history.replaced_ids, []
+    replaced_ids, stored, first_values = history.replaced_ids, [], _read_first_values(history)
     for name, trial in trials.items():
         if trial is not None and trial.identity.trial_id not in replaced_ids:
             submission = last_submissions.get(name)
             last_plan = history.plan if name in planned else submission and submission.plan
             inputs = read_planned_inputs(last_plan or {}, name, submission)
+            if trial.environment and name in first_values:
+                trial = replace(
+                    trial, former=find_hidden_edits(first_values[name], _list_values(trial.config.program.values))
+                )
             stored.append(replace(trial, submitted_inputs=inputs, submission=submission, is_planned=name in planned))
     return stored
+
+
+def _read_first_values(history: SweepHistory) -> dict[str, Mapping[str, Any]]:
+    """The values with which a custom trainer's trials were first submitted, by folder. They record no changes."""
+    first = {}
+    for record in history.submissions:
+        cells = read_cell_settings(record.plan)
+        for name, entry in record.entries.items():
+            program = cells.get(make_cell_key(entry["variant"], entry["axes"]), {}).get("program", {})
+            if program.get("values"):
+                first[name] = program["values"]
+    return {name: _list_values(values) for name, values in first.items()}
+
+
+def _list_values(values: Mapping[str, Any]) -> dict[str, Any]:
+    return {f"program.values.{name}": value for name, value in values.items()}
 
 
 def read_stored_trial(folder: Path) -> StoredTrial | None:

@@ -23,7 +23,7 @@ from minrl.trainer.records.content_hashes import hash_json
 from minrl.trainer.records.data_versions import has_trained_on_lookalikes
 from minrl.trainer.records.directory import TrialRecord, TrialStatus
 from minrl.trainer.records.earlier_ends import find_earlier_end
-from minrl.trainer.records.recipes import hash_recipe, sketch_settings
+from minrl.trainer.records.recipes import hash_recipe, list_hidden_edits, sketch_settings
 from minrl.trainer.records.repair import read_status_despite_loss
 from minrl.trainer.records.resuming import has_more_steps, why_results_outdated
 from minrl.trainer.records.stop_request import read_stop_request
@@ -117,6 +117,18 @@ def reject_old_training(trials: Sequence[PlannedTrial], sweep_dir: Path) -> None
         f"{variant}, seed {seeds[0]} cannot continue, because {reason}. Its results stay readable. "
         f"To train it from the start, run the sweep's file with --retrain {options}"
     )
+
+
+def reject_hidden_edits(trials: Sequence[PlannedTrial], stored: Sequence[StoredTrial]) -> None:
+    """Raises `ConfigError` if a resumed submission has kept a trial for a value that it was not trained with."""
+    begun = {candidate.folder.name: candidate for candidate in stored if candidate.environment}
+    for trial in trials:
+        own = begun.get(trial.directory)
+        if own is not None and (edits := list_hidden_edits(read_stored_recipe(own), trial.recipe)):
+            raise ConfigError(
+                f"{trial.identity.run_name} was trained with another {edits[0].removeprefix('program.values.')} than "
+                "its submission has: run `minrl sweep` with the sweep's file to train it again"
+            )
 
 
 def _why_not_trainable(trial: PlannedTrial, folder: Path) -> str | None:

@@ -162,7 +162,8 @@ def read_stored_recipe(stored: StoredTrial) -> Recipe:
         inputs = stored.submitted_inputs
     elif stored.config.program.command is not None:
         inputs = read_command_inputs(stored.environment)
-    return replace(recipe, inputs={**inputs, **describe_label(stored.config, stored.identity.variant)})
+    inputs = {**inputs, **describe_label(stored.config, stored.identity.variant)}
+    return replace(recipe, inputs=inputs, former={**recipe.former, **stored.former})
 
 
 def _was_kept_with(label: str, stored: StoredTrial, trial: PlannedTrial) -> bool:

@@ -17,6 +17,7 @@ from minrl.core.code_copy import CodeCopy, read_from_copy
 from minrl.core.errors import DamagedError, MachineError, NewProcessError, RankDiedError, ServiceError
 from minrl.core.garbage import freeze_imports
 from minrl.core.nonfatal import warn_on_error
+from minrl.core.private_hash import use_mask_key
 from minrl.sweeps.planning.code import get_project_folder, run_from_copy
 from minrl.sweeps.planning.submissions import choose_code_modes
 from minrl.sweeps.storage.objects import ObjectStorage
@@ -66,6 +67,7 @@ class TrialJob:
     submission: the name of the submission. restarts: how often its runner has stopped it in order to start it again.
     place, slots: where it runs, if the runner has chosen that.
     avoided: on a cluster, the slots that it must not use, besides those that are set aside; None if it takes any.
+    mask_key: that of a sweep with secrets (`minrl.core.private_hash`).
     """
 
     config: TrialConfig
@@ -90,6 +92,7 @@ class TrialJob:
     slots: tuple[str, ...] = ()
     avoided: frozenset[str] | None = None
     evaluations: tuple[NamedEvaluation, ...] = ()
+    mask_key: str | None = None
 
     def __repr__(self) -> str:
         return self.key  # Tune names folders after it
@@ -172,6 +175,8 @@ class TrialRunner:
         if job.cwd is not None and job.cwd.is_dir():
             os.chdir(job.cwd)
         self._code = ExitStack()
+        self._masking = ExitStack()
+        self._masking.enter_context(use_mask_key(job.mask_key))
         self._code.enter_context(read_from_copy(job.code) if job.config.program.command else run_from_copy(job.code))
         self._statuses: Generator[TrialStatus]
         if job.config.program.command is not None:
@@ -302,6 +307,6 @@ class TrialRunner:
 
     def close(self) -> None:
         """Lets the trial write its checkpoint and status if it has not ended yet."""
-        with self._code:
+        with self._masking, self._code:
             self._statuses.close()
         self._storage.close()

@@ -19,6 +19,7 @@ from minrl.sweeps.planning.matching import (
     adopt_stored_trials,
     find_same_trials,
     pin_recorded_base_models,
+    reject_hidden_edits,
     reject_old_training,
 )
 from minrl.sweeps.planning.retraining import RETRAIN, add_retired_relatives, list_resumed_retraining, replace_trials
@@ -121,6 +122,8 @@ def match_sweep(
         sweep = replace(sweep, trials=adopt_stored_trials(trials, same, history.sweep_dir, used_ids))
         if choices.retrain is not None:
             sweep = _retrain_chosen_trials(sweep, same, stored, is_worker)
+    else:
+        reject_hidden_edits(trials, stored)
     sweep = _reuse_finished_trials(sweep, stored)
     selected = [
         trial for trial in sweep.trials if choices.selection.includes(trial.identity.variant, trial.identity.seed)

@@ -44,6 +44,7 @@ from minrl.trainer.config.external_trainer import list_command_placeholders
 from minrl.trainer.config.trunks import list_trunks_recursively
 from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
 from minrl.trainer.records.place import TrialPlace, make_local_place
+from minrl.trainer.records.plan import MASK_KEY_ENTRY
 from minrl.trainer.records.tracking.store import (
     MlflowTarget,
     UnreachableStoreError,
@@ -235,6 +236,7 @@ class JobQueue:
             code=trial.code,
             evaluations=trial.evaluations,
             submission=self.record.name,
+            mask_key=self.record.plan.get(MASK_KEY_ENTRY),
             source=replace(self.record.source, inputs=submitted.inputs),
             forks=trial.forks._replace(retraining=name_last_retraining(self.record.plan)),
         )

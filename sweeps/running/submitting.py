@@ -14,7 +14,9 @@ from uuid import uuid4
 from rich.console import Console
 
 from minrl.core.errors import ConfigError
+from minrl.core.masking import find_secrets
 from minrl.core.nonfatal import warn_on_error
+from minrl.core.private_hash import read_mask_key
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
 from minrl.sweeps.planning.code import describe_private_files, hash_uncopied_inputs
@@ -68,7 +70,7 @@ from minrl.sweeps.storage.trial_reuse import unlink_replaced_mirrors
 from minrl.trainer.custom_code.loading import get_code_search_folder
 from minrl.trainer.records.copy_rules import choose_copy_modes
 from minrl.trainer.records.looks import build_looks_entry
-from minrl.trainer.records.plan import get_sweep_id
+from minrl.trainer.records.plan import MASK_KEY_ENTRY, get_sweep_id
 from minrl.trainer.records.repository import read_repository_state
 from minrl.trainer.records.result_versions import RESULTS_VERSION
 from minrl.trainer.records.source import get_user_name
@@ -287,6 +289,8 @@ def _build_submission_plan(sweep: PlannedSweep, options: RunOptions, description
         plan["confirms"] = dict(choices.confirms.claims)
     looks = choices.looks or (previous or {}).get("looks", ())
     plan |= {SETTINGS_KEY: build_plan_settings(trials), "of": description, "looks": list(looks)}
+    if find_secrets(plan):
+        plan[MASK_KEY_ENTRY] = (previous or {}).get(MASK_KEY_ENTRY) or read_mask_key()
     finished = {row.trial_id for row in sweep.rows if row.is_trained}
     return plan | build_looks_entry(previous, plan, {*finished, *sweep.reused, *sweep.archived})
 

@@ -2,8 +2,8 @@
 
 import math
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Any
 
 import pandas as pd
@@ -20,9 +20,12 @@ from minrl.sweeps.planning.edits import has_present_inputs
 from minrl.sweeps.planning.plan_settings import read_planned_configs, read_planned_inputs, with_seeds
 from minrl.sweeps.planning.sameness import list_reuse_obstacles
 from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import flatten_config
+from minrl.trainer.records.hidden_edits import find_hidden_edits
 from minrl.trainer.records.origin import Origin
 from minrl.trainer.records.recipes import Recipe
+from minrl.trainer.records.tracking.sending import MAX_PARAM_LENGTH
 from minrl.trainer.records.upgrade import find_outdated_reason
 
 
@@ -83,7 +86,7 @@ def _list_obstacles(archived: ArchivedTrial, trial: PlannedTrial) -> list[str]:
         return ["no record of its settings"]
     label = describe_label(recipe.config, archived.row["variant"])
     if not recipe.inputs and archived.origin is not None and has_present_inputs(archived.origin, trial):
-        recipe = Recipe(recipe.config, {**trial.inputs, **label})
+        recipe = replace(recipe, inputs={**trial.inputs, **label})
     obstacles = list_reuse_obstacles(recipe, trial)
     if archived.row["state"] not in keys.ENDED:
         obstacles.append(f"the state {archived.row['state']}")
@@ -120,4 +123,12 @@ def _iter_trials(runs: Runs) -> Iterator[ArchivedTrial]:
                 config, int(row["seed"]), config.model.base_seed if pd.isna(base_seed) else int(base_seed)
             )
             recipe = Recipe(config, read_planned_inputs(plan, directory, None))
+            recipe = replace(recipe, former=_find_unplanned_values(row, config, runs.axes))
         yield ArchivedTrial(runs, row, recipe)
+
+
+def _find_unplanned_values(row: Mapping[Any, Any], planned: TrialConfig, axes: Collection[str]) -> dict[str, Any]:
+    """`Recipe.former`: the run has the values that it was trained with, except for long texts, which it cuts."""
+    texts = {key: text for key, text in flatten_config(planned).items() if isinstance(text, str) and key not in axes}
+    trained = {key: row[key] for key, text in texts.items() if key in row and len(text) <= MAX_PARAM_LENGTH}
+    return find_hidden_edits(trained, texts)

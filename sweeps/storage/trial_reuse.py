@@ -22,6 +22,7 @@ from minrl.trainer.records.base_model import find_recorded_base_id
 from minrl.trainer.records.directory import MIRROR_FILE, TrialRecord
 from minrl.trainer.records.log import LOG_FILE
 from minrl.trainer.records.owner import HEARTBEAT_FILE
+from minrl.trainer.records.recipes import list_hidden_edits, read_recipe
 from minrl.trainer.records.system_metrics import SYSTEM_FILE
 
 STAGING_PREFIX = ".taking"
@@ -54,9 +55,12 @@ def _is_reusable_for(row: TrialRow, trial: PlannedTrial) -> bool:
         return False
     if not row.is_trained or row.is_outdated or 0 < trial.config.trainer.steps < row.step:
         return False
-    if trial.config.program.command is None and TrialRecord(row.path).config().evaluation != trial.config.evaluation:
+    record = TrialRecord(row.path)
+    if trial.config.program.command is None and record.config().evaluation != trial.config.evaluation:
         return False
-    return find_recorded_base_id(TrialRecord(row.path), row.path.parents[1] / ".bases") in (
+    if list_hidden_edits(read_recipe(record.config(), record.environment()), trial.recipe):
+        return False
+    return find_recorded_base_id(record, row.path.parents[1] / ".bases") in (
         None,
         trial.base,
     )

@@ -1,10 +1,12 @@
 """Secrets are masked in each form that a setting can have, and ordinary settings stay readable."""
 
 import json
+import re
 
 import pytest
 
-from minrl.core.masking import drop_mask_hashes, find_secrets, is_masked, mask_secrets
+from minrl.core.masking import drop_mask_hashes, find_secrets, is_masked, mask_certain_secrets, mask_secrets
+from minrl.core.private_hash import KEY_FILE, KEY_VARIABLE
 from minrl.core.secret_names import is_secret
 from minrl.trainer.config.schema import default_settings
 
@@ -140,3 +142,81 @@ def test_known_secrets_are_masked_wherever_a_log_has_them() -> None:
     known = find_secrets({"password": "open sesame", "url": "https://me:hunter2@example.org"})
     log = "wrong: open sesame, open%20sesame, hunter2. Tell me."
     assert mask_secrets(log, known=known) == "wrong: MASKED, MASKED, MASKED. Tell me."
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("token_agg", "seq-mean-token-mean"),
+        ("token_mask", "high-entropy"),
+        ("token_scorer", "Qwen/Qwen2.5-0.5B"),
+        ("token_reward_model", "HuggingFaceTB/SmolLM2-135M-Instruct"),
+        ("token_weights", "weights/v2-best.json"),
+        ("pass_rate", "0.25-0.75"),
+        ("dataset_key", "DAPO-Math-17k"),
+        ("model_key", "Qwen2.5-1.5B"),
+        ("new_tokens", "1024-4096"),
+        ("second_pass", "greedy"),
+        ("data", "abfs://train-v1@account.dfs.core.windows.net/x"),
+        ("code", "ssh://git@example.org/lab/code"),
+        ("command", "python -u train.py --token-agg seq-mean-token-mean --api-key $1"),
+    ],
+)
+def test_ordinary_values_under_doubtful_names_stay_readable(name: str, value: str) -> None:
+    assert mask_secrets(value, name) == value
+
+
+@pytest.mark.parametrize(
+    ("name", "template", "is_certain"),
+    [
+        ("api_key", "%s", True),
+        ("db_pass", "%s", True),
+        ("SMTP_PWD", "%s", True),
+        ("api_keys.judge", "%s", True),
+        ("headers.Authorization", "Bearer %s", True),
+        ("url", "postgresql://me:%s@db.example/runs", True),
+        ("url", "https://judge.example/v1?api_key=%s&n=2", True),
+        ("command", "HF_TOKEN=%s python train.py", True),
+        ("secret", "%s", False),
+        ("password", "%s", False),
+        ("secret_key", "%s", False),
+        ("judge_pass", "%s", False),
+        ("judge_token", "%s", False),
+        ("api_key_judge", "%s", False),
+        ("canary_api_key", "%s", False),
+        ("auth.method", "%s", False),
+        ("token_of_judge", "Winter%s", False),
+        ("webhook", "https://chat.example/%s", False),
+        ("notify", "https://hooks.slack.com/services/T0/B0/%s", False),
+        ("notify", "https://discord.com/api/webhooks/1/%s", False),
+        ("url", "https://%s@judge.example", False),
+        ("image", "docker://trainer:%s@sha256", False),
+        ("command", "curl -u me:%s https://judge.example", False),
+        ("command", "API_KEY=x;./%s.sh", False),
+        ("extra", "--judge-token %s", False),
+    ],
+)
+def test_only_a_certain_secret_makes_two_values_equal(name: str, template: str, is_certain: bool) -> None:
+    first, second = template % "hunter2", template % "hunter3"
+    assert "hunter" not in mask_secrets(first, name)
+    assert is_masked(mask_secrets(first, name), name)
+    assert (mask_secrets(first, name) == mask_secrets(second, name)) is is_certain
+    assert (mask_certain_secrets(first, name) == mask_certain_secrets(second, name)) is is_certain
+
+
+def test_the_hash_in_a_mask_depends_on_a_private_key(tmp_path, monkeypatch) -> None:
+    def mask_as(user: str) -> str:
+        monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / user))
+        return mask_secrets("apple", "secret")
+
+    monkeypatch.delenv(KEY_VARIABLE, raising=False)
+    first, file = mask_as("a"), tmp_path / "a" / "minrl" / KEY_FILE
+    assert re.fullmatch("MASKED-[0-9a-f]{8}", first)
+    assert mask_as("b") != first == mask_as("a")
+    assert (file.stat().st_mode & 0o777, list(file.parent.iterdir())) == (0o600, [file])
+    monkeypatch.setenv(KEY_VARIABLE, file.read_text())
+    assert mask_as("b") == first
+
+
+def test_a_long_chain_of_assignments_is_one_value() -> None:
+    assert drop_mask_hashes(mask_secrets("key=" * 10_000)) == "key=MASKED"

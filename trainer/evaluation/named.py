@@ -1,9 +1,10 @@
 """A named evaluation: settings with which a trial's saved models are evaluated, besides its planned evaluation."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
+from minrl.core.masking import MASK, find_secrets, mask_certain_secrets, mask_secrets
 from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.config.compose import apply_overrides, flatten_override, override_key
 from minrl.trainer.custom_code.approved_hashes import list_task_code_names
@@ -42,6 +43,7 @@ class NamedEvaluation:
     inputs: the hashes of the data and the code that only these name, by label.
     left_out: the ids of the problems that do not count, because a trial of the sweep trains on their questions.
     is_added: a command has added it, so it stays although the sweep file does not have it.
+    masked_fingerprint: only for settings with a secret. See `keep_secrets_out`.
     """
 
     name: str
@@ -49,16 +51,40 @@ class NamedEvaluation:
     inputs: Mapping[str, str] = field(default_factory=dict)
     left_out: tuple[str, ...] = ()
     is_added: bool = False
+    masked_fingerprint: str = ""
 
     @property
     def fingerprint(self) -> str:
         """A stored result counts only if it has the same."""
-        return hash_json([self.settings, sorted(self.inputs.values()), self.left_out])
+        return self.masked_fingerprint or self._hash_with(self.settings)
+
+    def keep_secrets_out(self, earlier: NamedEvaluation | None) -> NamedEvaluation:
+        """The evaluation with a fingerprint that reveals no secret, and that a new API key does not change.
+
+        earlier: the one that was last planned under this name. If it is the same, its fingerprint stays.
+        """
+        if not find_secrets(self.settings):
+            return replace(self, masked_fingerprint="")
+        if earlier is not None and earlier._hash_real_values() == self._hash_real_values():
+            return replace(self, masked_fingerprint=earlier.fingerprint)
+        return replace(self, masked_fingerprint=f"{MASK}-{self._hash_with(mask_secrets(self.settings))}")
+
+    def _hash_real_values(self) -> str:
+        return self._hash_with(mask_certain_secrets(self.settings))
+
+    def _hash_with(self, settings: Sequence[str]) -> str:
+        return hash_json([settings, sorted(self.inputs.values()), self.left_out])
 
     @property
     def names_code(self) -> bool:
         """If it does, it means the user's present files. Otherwise it runs the trial's submitted code."""
         return bool(list_modules_in_overrides(self.settings))
+
+    def to_dict(self) -> dict[str, Any]:
+        content = asdict(self)
+        if not self.masked_fingerprint:
+            del content["masked_fingerprint"]
+        return content
 
     @classmethod
     def from_dict(cls, content: Mapping[str, Any]) -> NamedEvaluation:

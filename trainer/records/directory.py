@@ -69,6 +69,7 @@ EVALUATING_DIR = "evaluating"
 AVERAGED_POLICY_DIR = f"{POLICIES_DIR}/averaged"  # the folder of the policy with these weights
 CRASH_COUNT_KEY = "died"  # in environment.json: how often a process of the trial died without reporting an error
 CHANGES_KEY = "changes"  # in environment.json: what changed while the trial ran, and at which step
+OVERRIDES_KEY = "given"  # in environment.json: the settings of `minrl train` as the user wrote them
 PROGRAM_KEY = "program"  # in environment.json: the command that trained instead of minrl, and hashes of its files
 TRAINED_KEY = "trained"  # in environment.json: how a custom trainer has ended, if only its evaluation is left
 RESTORED_FROM_KEY = (

@@ -16,6 +16,7 @@ from minrl.core.files import read_checksummed_json, write_checksummed_json
 PLAN_FILE = "plan.json"
 SUBMISSIONS_DIR = "submissions"
 SUBMISSION_KEY = "submission"  # in a plan: the name of its submission
+MASK_KEY_ENTRY = "private_key"  # in a plan with secrets: with it, trials on all machines mask a value alike
 _SUBMISSION_FILES = f"{SUBMISSIONS_DIR}/[0-9][0-9][0-9][0-9]*-{'[0-9a-f]' * 8}.json"
 
 

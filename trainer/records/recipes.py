@@ -27,6 +27,7 @@ from minrl.trainer.custom_code.static_analysis import settings_read_by_custom_co
 from minrl.trainer.custom_code.task_loading import canonical_task_name
 from minrl.trainer.records.content_hashes import hash_json, pretrained_model_hash
 from minrl.trainer.records.directory import MODEL_HASH_KEY
+from minrl.trainer.records.hidden_edits import find_hidden_edits, read_hidden_edits
 from minrl.trainer.records.input_hashes import INPUTS_KEY, MODULE_PREFIX, hash_trial_inputs
 
 MODEL_INPUT = "model.path"  # the label of a model's folder among the inputs
@@ -54,11 +55,13 @@ class Recipe:
     """What a trial was trained with, or is to be trained with.
 
     inputs: hashes by label (`hash_trial_inputs`). An input that a stored trial has not recorded is missing.
+    former: other values with which a stored trial has also been trained (`trainer.records.hidden_edits`).
     """
 
     config: TrialConfig
     inputs: Mapping[str, str]
     rules: SettingRules = field(default=SettingRules())
+    former: Mapping[str, Any] = field(default_factory=dict)
 
     @cached_property
     def settings(self) -> dict[str, Any]:
@@ -86,7 +89,7 @@ def read_recipe(config: TrialConfig, environment: Mapping[str, Any]) -> Recipe:
     inputs = dict(environment.get(INPUTS_KEY, {}).get("hashes", {}))
     if environment.get(MODEL_HASH_KEY):
         inputs[MODEL_INPUT] = environment[MODEL_HASH_KEY]
-    return Recipe(config, inputs)
+    return Recipe(config, inputs, former=read_hidden_edits(environment))
 
 
 def diff_settings(stored: Recipe, planned: Recipe) -> dict[str, tuple[Any, Any]]:
@@ -95,7 +98,15 @@ def diff_settings(stored: Recipe, planned: Recipe) -> dict[str, tuple[Any, Any]]
     A parameter that is not set has its default. Two paths are equal if they name the same content. An archive has
     only the mask of a guessed secret, whose hash shows whether it is the planned value.
     """
-    old, new = {**planned.rules.defaults, **stored.settings}, {**planned.rules.defaults, **planned.settings}
+    differences = _diff_values(stored.settings, stored, planned)
+    if stored.former:
+        former = {key: value for key, value in stored.former.items() if key in stored.settings}
+        differences |= _diff_values(stored.settings | former, stored, planned)
+    return differences
+
+
+def _diff_values(values: Mapping[str, Any], stored: Recipe, planned: Recipe) -> dict[str, tuple[Any, Any]]:
+    old, new = {**planned.rules.defaults, **values}, {**planned.rules.defaults, **planned.settings}
     return {
         key: (old.get(key), new.get(key))
         for key in {**old, **new}
@@ -104,6 +115,12 @@ def diff_settings(stored: Recipe, planned: Recipe) -> dict[str, tuple[Any, Any]]
         and _normalize(key, old.get(key, ...), stored, planned) != _normalize(key, new.get(key, ...), planned, planned)
         and old.get(key, ...) != mask_secrets(new.get(key, ...), key)
     }
+
+
+def list_hidden_edits(stored: Recipe, planned: Recipe) -> list[str]:
+    """Those of `diff_settings` that minrl 0.9 may have missed. Its ids and plans do not prove that these are equal."""
+    hidden = {**find_hidden_edits(stored.settings, planned.settings), **stored.former}
+    return [key for key in diff_settings(stored, planned) if key in hidden] if hidden else []
 
 
 def diff_inputs(stored: Recipe, planned: Recipe) -> list[str]:

@@ -22,6 +22,7 @@ from minrl.trainer.records.directory import (
     CHANGES_KEY,
     CODE_WARNINGS,
     MIRROR_FILE,
+    OVERRIDES_KEY,
     LifecycleState,
     TrialIdentity,
     TrialRecord,
@@ -35,7 +36,6 @@ from minrl.trainer.records.recorded_defaults import find_changed_defaults, keep_
 from minrl.trainer.records.reevaluation import delete_final_evaluation
 from minrl.trainer.records.upgrade import find_outdated_reason
 
-OVERRIDES_KEY = "given"  # in environment.json: the settings of `minrl train` as the user wrote them
 ID_DIGITS = 8  # digits of the trial's id at the end of its folder's name
 
 

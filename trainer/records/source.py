@@ -4,18 +4,21 @@ import getpass
 import logging
 import os
 import shutil
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from minrl.core.code_copy import CodeCopy
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json, write_checksummed_json
+from minrl.core.masking import find_secrets
 from minrl.trainer.records.copy_rules import is_public_copy, write_copy
+from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.log import LOG_FILE
 
 SOURCE_FILE = "source.json"
 CODE_DIR = "code"
+MIN_UNGUESSABLE_LENGTH = 20  # characters; the keys that services issue are longer
 
 log = logging.getLogger(__name__)
 
@@ -77,5 +80,14 @@ def list_private_files(trial: Path, logs: bool, code: bool) -> list[Path]:
 
 
 def list_withheld_code(trial: Path) -> list[Path]:
-    """The copies of private files, which reach no MLflow store or archive."""
-    return [file for file in (trial / CODE_DIR).rglob("*") if file.is_file() and not is_public_copy(file)]
+    """The copies of files that are private or have a short secret, which reach no MLflow store or archive."""
+    files = [file for file in (trial / CODE_DIR).rglob("*") if file.is_file()]
+    known = TrialRecord(trial).read_secrets() if files else ()
+    return [file for file in files if not is_public_copy(file) or _has_short_secret(file, known)]
+
+
+def _has_short_secret(file: Path, known: Collection[str]) -> bool:
+    """A file's hash is public. With the rest of the file, anyone could try guesses of a masked secret on it."""
+    text = file.read_bytes().decode(errors="surrogateescape")
+    secrets = find_secrets(text, known=known, only_quoted=file.suffix == ".py")
+    return bool(secrets) and max(map(len, secrets)) < MIN_UNGUESSABLE_LENGTH

@@ -80,7 +80,7 @@ def _describe_demonstrations(config: TrialConfig) -> dict[str, Any]:
     task = config.task
     data = Recipe(config, {label: hash_path_contents(path) for label, path in list_data_paths(config).items()})
     params = {
-        name: replace_paths_by_hashes(f"task.params.{name}", value, data)
+        name: mask_setting(f"task.params.{name}", replace_paths_by_hashes(f"task.params.{name}", value, data))
         for name, value in select_base_model_params(task.name, config_to_dict(config)["task"]["params"]).items()
     }
     has_tools = task.tools or task.environment

@@ -17,6 +17,7 @@ from minrl.trainer.records.content_hashes import pretrained_model_hash
 from minrl.trainer.records.directory import (
     CRASH_COUNT_KEY,
     MODEL_HASH_KEY,
+    OVERRIDES_KEY,
     LifecycleState,
     TrialRecord,
     TrialStatus,
@@ -25,7 +26,7 @@ from minrl.trainer.records.environment import collect_environment, with_code_and
 from minrl.trainer.records.input_hashes import input_hashes_entry
 from minrl.trainer.records.origin_recorder import OriginRecorder
 from minrl.trainer.records.repair import repair_trial_record
-from minrl.trainer.records.resuming import OVERRIDES_KEY, update_record_for_resume
+from minrl.trainer.records.resuming import update_record_for_resume
 from minrl.trainer.step.state import restore_step_state
 from minrl.trainer.trial import memory
 from minrl.trainer.trial.base_models.ensure import ensure_base_model

@@ -11,10 +11,10 @@ from minrl.core.files import RUNS_FORMAT_VERSION, write_checksummed_json
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records import trial_ids
-from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord
+from minrl.trainer.records.directory import CHANGES_KEY, OVERRIDES_KEY, LifecycleState, TrialIdentity, TrialRecord
 from minrl.trainer.records.recorded_defaults import find_changed_defaults, keep_recorded_defaults
 from minrl.trainer.records.result_versions import RESULTS_VERSION
-from minrl.trainer.records.resuming import CHANGES_KEY, OVERRIDES_KEY, find_trial_to_resume
+from minrl.trainer.records.resuming import find_trial_to_resume
 from minrl.trainer.trial.run import run_locked_trial
 from minrl.trainer.trial.state import TrialSetup
 from tests.ids import is_same_experiment

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from minrl.core import keys
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json
-from minrl.core.masking import mask_secrets
+from minrl.core.masking import mask_digest, mask_for_name, mask_secrets
 from minrl.core.run_score import (
     AVERAGED,
     CURVE,
@@ -224,11 +224,11 @@ def read_run_tags(record: TrialRecord, parent_run_id: str | None) -> dict[str, s
 def read_evaluation_tags(record: TrialRecord) -> dict[str, str]:
     """The tags that describe the trial's further evaluations. Raises `DamagedError`."""
     named = {
-        name: {"settings": asked["overrides"], "fingerprint": asked[FINGERPRINT_KEY]}
+        name: {"settings": asked["overrides"], "fingerprint": mask_digest(asked[FINGERPRINT_KEY], asked["overrides"])}
         for name, asked in read_named_eval_settings(record).items()
     }
     tags = {keys.TAG_EVALUATIONS: named, keys.TAG_REEVALUATION: read_replacing_eval_settings(record)}
-    return {tag: json.dumps(mask_secrets(content)) for tag, content in tags.items() if content}
+    return {tag: json.dumps(mask_secrets(content, keys.EVALUATIONS)) for tag, content in tags.items() if content}
 
 
 def build_run_tags(
@@ -246,7 +246,7 @@ def build_run_tags(
         keys.TAG_POINT: identity.point,
         keys.TAG_SEED: identity.seed,
         keys.TAG_TRIAL_ID: identity.trial_id,
-        keys.TAG_AXES: json.dumps(mask_secrets(dict(identity.axes), "axes")),
+        keys.TAG_AXES: json.dumps(mask_for_name(dict(identity.axes))),
         keys.TAG_SCALE: settings.get("scale"),
         keys.TAG_GIT_COMMIT: environment.get("git_commit"),
         keys.TAG_GIT_DIRTY: str(bool(environment.get("git_dirty"))).lower(),
