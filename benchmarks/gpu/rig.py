@@ -17,11 +17,12 @@ from minrl.trainer.config.choices import Architecture, Baseline, Normalize
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.attention import configure_attention, get_compute_dtype
 from minrl.trainer.models.build import build_character_tokenizer, build_hf_config
+from minrl.trainer.models.decoder_shape import DecoderShape
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores
 from minrl.trainer.sampling.native_sampler import NativeSampler
-from minrl.trainer.trial.forecast.shapes import DecoderShape, read_decoder_shape
+from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 
 GRPO = AlgorithmConfig(baseline=Baseline.group_mean, normalize=Normalize.group_std)
 

@@ -12,8 +12,13 @@ from minrl.core.values import pluralize
 from minrl.sweeps.planning.code import use_kept_code
 from minrl.sweeps.planning.commands import format_training_command
 from minrl.sweeps.planning.estimate.duration import compute_local_concurrency
-from minrl.sweeps.planning.estimate.machine_plan import place_on_local_gpus, print_machine_plan
-from minrl.sweeps.planning.estimate.needs import print_disk_needs, print_estimates, print_memory_needs, print_warning
+from minrl.sweeps.planning.estimate.machine_plan import (
+    can_start,
+    describe_remedy_costs,
+    place_on_local_gpus,
+    print_machine_plan,
+)
+from minrl.sweeps.planning.estimate.needs import describe_disk_needs, print_estimates, print_memory_needs, print_warning
 from minrl.sweeps.planning.estimate.totals import VariantsByEstimate, describe_gpu_cost
 from minrl.sweeps.planning.ledger import FINISHED_STATES
 from minrl.sweeps.planning.trials import (
@@ -40,7 +45,7 @@ from minrl.trainer.config.accelerators import MachineSpec, parse_machine
 from minrl.trainer.config.compose import config_to_dict
 from minrl.trainer.trial.forecast.estimate import TrialEstimate
 from minrl.trainer.trial.machine_needs import GPU_SIZE_TOPIC
-from minrl.trainer.trial.preflight import first_problem_and_prompt
+from minrl.trainer.trial.preflight import first_problem_and_prompt, longest_prompt_tokens
 
 
 def print_sweep_plan(
@@ -77,8 +82,8 @@ def print_sweep_plan(
     console.print(f"{len(to_run)} to run, {evaluated}{done}; nothing was written")
     report_not_reused(sweep, console)
     if target_machine is None:
-        for finding in find_machine_problems(sweep, options):
-            if finding.topic != GPU_SIZE_TOPIC:  # the estimates report that, with the lengths of the real prompts
+        for finding in find_machine_problems(sweep, options, longest_prompt_tokens):
+            if finding.topic != GPU_SIZE_TOPIC:  # the estimates report that
                 print_warning(f"not on this machine: {finding.text}" if finding.is_fatal else finding.text, console)
     needs: Mapping[TrialEstimate, Sequence[str]] = {}
     with warn_on_error("the estimate of memory and disk space"):
@@ -170,11 +175,15 @@ def _print_resource_estimates(
         limit = find_local_memory_limit(sweep, to_run, options)
         if limit is not None and limit.notice:
             console.print(limit.notice, soft_wrap=True)
-        if details:
+        if details and can_start(needs):
             num_concurrent = compute_local_concurrency(to_run[0].config, limit.trials if limit else concurrency)
-            print_disk_needs(to_run, needs, min(num_concurrent, len(to_run)), console)
+            for line in describe_disk_needs(to_run, needs, min(num_concurrent, len(to_run))):
+                console.print(line)
         with warn_on_error("the time estimate"):
-            _print_local_time_and_cost(sweep, to_run, options, needs, console)
+            if can_start(needs):
+                _print_local_time_and_cost(sweep, to_run, options, needs, console)
+            for line in describe_remedy_costs(to_run, needs, machine, sweep.spec.price):
+                console.print(line, soft_wrap=True)
     return needs
 
 

@@ -30,6 +30,7 @@ from minrl.trainer.config.accelerators import ACCELERATORS
 from minrl.trainer.custom_code.task_loading import data_path_parameters
 from minrl.trainer.trial.forecast.memory_fit import AvailableGpus
 from minrl.trainer.trial.machine_needs import (
+    PromptMeasure,
     Workload,
     find_disk_and_memory_problems,
     find_gpu_misfits,
@@ -80,7 +81,9 @@ def check_machine(
             print_warning(text, console)
 
 
-def find_machine_problems(sweep: PlannedSweep, options: RunOptions) -> Iterator[MachineFinding]:
+def find_machine_problems(
+    sweep: PlannedSweep, options: RunOptions, longest_prompt: PromptMeasure = lambda config: None
+) -> Iterator[MachineFinding]:
     """What this machine lacks for the trials that have to run. A cluster's nodes are checked separately."""
     remaining = sweep.to_run
     if not remaining:
@@ -88,7 +91,7 @@ def find_machine_problems(sweep: PlannedSweep, options: RunOptions) -> Iterator[
     on_cluster = options.trains_elsewhere
     if not on_cluster:
         yield from find_setup_problems([trial.config for trial in remaining])
-        yield from find_local_misfits([trial.config for trial in sweep.to_train])
+        yield from find_local_misfits([trial.config for trial in sweep.to_train], longest_prompt)
         yield from _find_too_few_cores(sweep.spec.source, remaining)
     if not (on_cluster and options.storage) and (to_train := sweep.to_train):
         yield from find_disk_and_memory_problems(plan_workload(sweep, to_train, options), on_cluster)

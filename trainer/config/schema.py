@@ -283,7 +283,8 @@ class EngineConfig:
     """Choose `micro_batch_tokens`, `logit_chunk_tokens`, `gradient_checkpointing` and `stored_layers` by the model and
     the GPU's memory. The scales for pretrained models on GPUs set it. Setting one of the four turns it off."""
     micro_batch_tokens: int = field(default=4096, metadata=OPERATIONAL)
-    """Most tokens in one forward and backward pass. Lower it to save memory."""
+    """Most tokens in one forward and backward pass. Attention's copies of a shared prompt count as parts of tokens.
+    Lower it to save memory."""
     logit_chunk_tokens: int = field(default=4096, metadata=OPERATIONAL)
     """Most tokens whose logits are in memory at once. Lower it to save memory; several chunks are recomputed."""
     attention: Attention = Attention.auto

@@ -35,13 +35,14 @@ from minrl.trainer.config.device import deterministic_backward
 from minrl.trainer.engines.update_metrics import merge_loss_totals
 from minrl.trainer.models.attention import get_compute_dtype, uses_packed_sequences, uses_prefix_tree
 from minrl.trainer.models.collate import TokenBatch, collate_for_model
+from minrl.trainer.models.decoder_shape import Precision, estimate_stored_bytes, parse_decoder_shape
 from minrl.trainer.models.logprobs import (
     compute_logprobs_no_grad,
     logprobs_and_entropies,
     response_hidden_states,
     score_hidden_states,
 )
-from minrl.trainer.models.lora import disable_adapters
+from minrl.trainer.models.lora import disable_adapters, get_lora_rank
 from minrl.trainer.models.packing import MicroBatch, distribute_micro_batches, distribute_preference_pairs
 from minrl.trainer.models.prompt_sharing import distribute_prompt_groups
 from minrl.trainer.rollout import Rollout, Scores, Scoring, is_scored
@@ -264,11 +265,18 @@ class MicroBatchRunner:
     def _split_rollouts_for_rank(self, policy: PreTrainedModel, rollouts: Sequence[Rollout]) -> list[MicroBatch]:
         budget = self._config.micro_batch_tokens
         if uses_prefix_tree(policy):
-            return distribute_prompt_groups(rollouts, budget, self._ranks)[self._rank]
+            copy_weight = self._compute_copy_weight(policy)
+            return distribute_prompt_groups(rollouts, budget, self._ranks, copy_weight)[self._rank]
         lengths = [num_tokens(rollout) for rollout in rollouts]
         return distribute_micro_batches(lengths, budget, self._ranks, padded=not uses_packed_sequences(policy))[
             self._rank
         ]
+
+    def _compute_copy_weight(self, policy: PreTrainedModel) -> float:
+        compute = get_compute_dtype(self._config, self._device).itemsize
+        precision = Precision(compute, policy.dtype.itemsize, get_lora_rank(policy))
+        shape = parse_decoder_shape(policy.config.to_dict())
+        return estimate_stored_bytes(shape, self._config, precision, is_tree=True).copy_weight
 
     def _micro_batch_loss(
         self,

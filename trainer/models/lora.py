@@ -190,6 +190,12 @@ def has_adapters(model: nn.Module) -> bool:
     return any(map(is_lora_layer, model.modules()))
 
 
+def get_lora_rank(model: nn.Module) -> int:
+    """The rank of the model's adapters; 0 without any."""
+    layers: Iterator[Any] = filter(is_lora_layer, model.modules())
+    return next((layer.r[ADAPTER_NAME] for layer in layers), 0)
+
+
 def checkpoint_state_dict(model: nn.Module) -> dict[str, Tensor]:
     """What a checkpoint needs of `model`: everything, or only the adapters if it has any."""
     state: dict[str, Tensor] = model.state_dict()

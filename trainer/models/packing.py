@@ -1,18 +1,24 @@
 """Chooses which sequences go through the network together, within a budget of tokens."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+PassCheck = Callable[[Sequence[int]], bool]  # whether the sequences at these positions fit into one pass
 
-def pack_by_token_budget(lengths: Sequence[int], token_budget: int, padded: bool = True) -> list[list[int]]:
+
+def pack_by_token_budget(
+    lengths: Sequence[int], token_budget: int, padded: bool = True, fits: PassCheck = lambda positions: True
+) -> list[list[int]]:
     """Groups sequences so that the tokens of each group stay within the budget. Returns their positions, longest first.
 
     Padded sequences count as rows * longest row, and sorting by length keeps padding small. Unpadded ones count as
     their own length, and go into the first group where they fit. A sequence that exceeds the budget gets its own group.
+
+    fits: a further check of unpadded groups, for what the sum of their lengths does not show.
     """
     longest_first = sorted(range(len(lengths)), key=lambda i: (-lengths[i], i))
     if not padded:
-        return _pack_first_fit(longest_first, lengths, token_budget)
+        return _pack_first_fit(longest_first, lengths, token_budget, fits)
     batches: list[list[int]] = []
     for position in longest_first:
         if batches and (len(batches[-1]) + 1) * lengths[batches[-1][0]] <= token_budget:
@@ -22,11 +28,14 @@ def pack_by_token_budget(lengths: Sequence[int], token_budget: int, padded: bool
     return batches
 
 
-def _pack_first_fit(order: Sequence[int], lengths: Sequence[int], token_budget: int) -> list[list[int]]:
+def _pack_first_fit(
+    order: Sequence[int], lengths: Sequence[int], token_budget: int, fits: PassCheck
+) -> list[list[int]]:
     batches: list[list[int]] = []
     free_tokens: list[int] = []
     for position in order:
-        batch_index = next((index for index, free in enumerate(free_tokens) if lengths[position] <= free), None)
+        with_room = (index for index, free in enumerate(free_tokens) if lengths[position] <= free)
+        batch_index = next((index for index in with_room if fits([*batches[index], position])), None)
         if batch_index is None:
             batches.append([position])
             free_tokens.append(token_budget - lengths[position])
@@ -48,7 +57,7 @@ class MicroBatch:
 
 
 def distribute_micro_batches(
-    lengths: Sequence[int], token_budget: int, ranks: int, padded: bool = True
+    lengths: Sequence[int], token_budget: int, ranks: int, padded: bool = True, fits: PassCheck = lambda positions: True
 ) -> list[list[MicroBatch]]:
     """The micro-batches of each rank.
 
@@ -62,13 +71,13 @@ def distribute_micro_batches(
     for turn, row in enumerate(sorted(range(len(lengths)), key=lambda i: (-lengths[i], i))):
         lap, offset = divmod(turn, ranks)
         rows_by_rank[offset if lap % 2 == 0 else ranks - 1 - offset].append(row)
-    packed = [
-        [
-            MicroBatch(tuple(rank_rows[i] for i in rows))
-            for rows in pack_by_token_budget([lengths[row] for row in rank_rows], token_budget, padded)
-        ]
-        for rank_rows in rows_by_rank
-    ]
+
+    def pack(rank_rows: Sequence[int]) -> list[MicroBatch]:
+        sizes = [lengths[row] for row in rank_rows]
+        groups = pack_by_token_budget(sizes, token_budget, padded, lambda rows: fits([rank_rows[i] for i in rows]))
+        return [MicroBatch(tuple(rank_rows[i] for i in rows)) for rows in groups]
+
+    packed = [pack(rank_rows) for rank_rows in rows_by_rank]
     shortest = min(range(len(lengths)), key=lengths.__getitem__, default=None)
     if shortest is not None:
         num_passes = max(map(len, packed))

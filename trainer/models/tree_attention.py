@@ -11,7 +11,6 @@ mask of each node's ancestors.
 `set_attn_implementation(ROWS)` makes a model use this. Called without `rows=...`, it is plain sdpa.
 """
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -26,9 +25,9 @@ from transformers.integrations.sdpa_attention import sdpa_attention_forward
 from transformers.masking_utils import sdpa_mask
 
 from minrl.trainer.models.prefix_tree import IntArray, PrefixTree
+from minrl.trainer.models.prompt_sharing import group_rows_into_blocks
 
 TREE_ATTENTION = "minrl_rows"  # its name in transformers
-MIN_LENGTH_RATIO = 0.75  # shortest row of a block, relative to its longest
 MAX_MASKED_NODES = 1024  # nodes; each layer keeps a copy of the mask for the backward pass
 
 
@@ -54,7 +53,7 @@ class TreeRowLayout:
 
 
 def build_row_layout(tree: PrefixTree, device: torch.device) -> TreeRowLayout:
-    blocks = _group_paths_by_length(tree.leaves)
+    blocks = group_rows_into_blocks(tree.leaves, len)
     nodes: list[IntArray] = []
     is_token = []
     for block in blocks:
@@ -88,16 +87,6 @@ def _build_ancestor_mask(tree: PrefixTree) -> Tensor:
     for path in tree.leaves:
         on_same_path[np.ix_(path, path)] = True
     return torch.from_numpy(on_same_path).tril()  # ancestors have lower numbers
-
-
-def _group_paths_by_length(paths: Sequence[IntArray]) -> list[list[IntArray]]:
-    blocks: list[list[IntArray]] = []
-    for path in sorted(paths, key=len, reverse=True):
-        if blocks and len(path) >= MIN_LENGTH_RATIO * len(blocks[-1][0]):
-            blocks[-1].append(path)
-        else:
-            blocks.append([path])
-    return blocks
 
 
 class _NodesToRows(torch.autograd.Function):

@@ -13,7 +13,6 @@ from minrl.core.file_sizes import measure_size
 from minrl.core.gpus import read_gpu_memory_gib, read_visible_gpus
 from minrl.core.host import read_host_memory
 from minrl.core.machine_check import (
-    GIB,
     MachineFinding,
     find_small_shared_memory,
     format_bytes,
@@ -42,7 +41,6 @@ from minrl.trainer.trial.forecast.estimate import (
     DiskEstimate,
     estimate_disk_usage,
     estimate_gpu_memory_share,
-    estimate_trial_resources,
 )
 from minrl.trainer.trial.forecast.fitting import with_settings
 from minrl.trainer.trial.forecast.memory_fit import AvailableGpus, Misfit, ModelSizes, find_cpu_misfit, find_gpu_misfit
@@ -52,7 +50,8 @@ from minrl.trainer.trial.forecast.shapes import list_unknown_sizes, read_decoder
 DISK_SAVINGS = {"model.lora_merge": False, "trainer.keep_state": False, "trainer.keep_policy_every": 0}
 CERTAIN_SHARE = 0.75  # of the calculated weights: a model of another family can have fewer parameters
 GPU_SIZE_TOPIC = "gpu size"
-GPU_PROCESS_BYTES = 4 * GIB  # assumed host memory of a rank with CUDA's libraries and vLLM
+
+PromptMeasure = Callable[[TrialConfig], int | None]  # the tokens of the longest prompt; None for the longest allowed
 
 
 @dataclass(frozen=True)
@@ -108,7 +107,8 @@ def _suggest_cpu(configs: Sequence[TrialConfig]) -> str | None:
         needs_gpu = config.engine.attention is Attention.flash or config.engine.offload is not Offload.none
         if needs_gpu or config.rollout.backend is GeneratorBackend.vllm or config.program.command is not None:
             return None
-        if _estimate_host_bytes(with_settings(config, {"resources.gpus": 0.0})) > read_host_memory().limit:
+        sizes = ModelSizes(read_decoder_shape(config.model))
+        if sizes.estimate_host_bytes(with_settings(config, {"resources.gpus": 0.0})) > read_host_memory().limit:
             return None
     return "set resources.gpus=0 to train on the CPU"
 
@@ -136,19 +136,25 @@ def read_local_gpus() -> AvailableGpus | None:
     return AvailableGpus(f"this machine's {name}", mib / 1024, count, read_host_memory().limit)
 
 
-def find_local_misfits(configs: Sequence[TrialConfig]) -> list[MachineFinding]:
+def find_local_misfits(
+    configs: Sequence[TrialConfig], longest_prompt: PromptMeasure = lambda config: None
+) -> list[MachineFinding]:
     """Whether a single trial fits into this machine's GPU, or into its memory if it trains on the CPU."""
     findings = []
     if any(config.resources.gpus for config in configs) and (gpus := read_local_gpus()):
-        findings += find_gpu_misfits(configs, gpus)
+        findings += find_gpu_misfits(configs, gpus, longest_prompt)
     on_cpu = [config for config in configs if not config.resources.gpus]
-    return findings + _report_misfit("size", on_cpu, lambda config: find_cpu_misfit(config, read_host_memory().limit))
+    return findings + _report_misfit(
+        "size", on_cpu, lambda config: find_cpu_misfit(config, read_host_memory().limit, longest_prompt(config))
+    )
 
 
-def find_gpu_misfits(configs: Sequence[TrialConfig], gpus: AvailableGpus) -> list[MachineFinding]:
+def find_gpu_misfits(
+    configs: Sequence[TrialConfig], gpus: AvailableGpus, longest_prompt: PromptMeasure = lambda config: None
+) -> list[MachineFinding]:
     """A fatal finding if a trial is far too large for these GPUs, and a warning if it misses narrowly."""
     on_gpu = [config for config in configs if config.resources.gpus]
-    return _report_misfit(GPU_SIZE_TOPIC, on_gpu, lambda config: find_gpu_misfit(config, gpus))
+    return _report_misfit(GPU_SIZE_TOPIC, on_gpu, lambda config: find_gpu_misfit(config, gpus, longest_prompt(config)))
 
 
 def _report_misfit(
@@ -300,17 +306,8 @@ def estimate_largest_host_bytes(configs: Sequence[TrialConfig]) -> float | None:
     """The host memory of the largest trial. None for a custom trainer, and for a model of unknown size."""
     if not configs or configs[0].program.command is not None or not _has_known_sizes(configs):
         return None
-    return max(map(_estimate_host_bytes, _unique_ignoring_seeds(configs)))
-
-
-def _estimate_host_bytes(config: TrialConfig) -> float:
-    """A rough peak of all ranks. On GPUs, each loads the model on the host, and later stages checkpoints there."""
-    forecast = estimate_trial_resources(drop_unused_accelerator(config))
-    memory, ranks = forecast.memory, config.engine.ranks
-    if not config.resources.gpus:
-        return ranks * memory.peak + memory.host
-    training = ranks * memory.checkpoint + memory.average + memory.host
-    return ranks * GPU_PROCESS_BYTES + max(ranks * 4.0 * forecast.parameters, training)
+    unique = _unique_ignoring_seeds(configs)
+    return max(ModelSizes(read_decoder_shape(config.model)).estimate_host_bytes(config) for config in unique)
 
 
 def drop_unused_accelerator(config: TrialConfig) -> TrialConfig:

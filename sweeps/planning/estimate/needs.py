@@ -55,10 +55,10 @@ def print_memory_needs(
     if unknown:
         return {}
     if needs and shows_peak:
-        largest = max(needs, key=lambda need: need.memory.peak)
+        largest = max(needs, key=lambda need: need.needed_bytes)
         up_to = "up to " if len(needs) > 1 else ""
         where = f"on each {largest.accelerator}" if largest.accelerator else "of memory"
-        console.print(f"a trial needs {up_to}{format_bytes(largest.memory.peak)} {where}")
+        console.print(f"a trial needs {up_to}{format_bytes(largest.needed_bytes)} {where}")
     if needs:
         for line in max((need.requirements for need in needs), key=len):  # they hardly differ between variants
             console.print(line, soft_wrap=True)
@@ -76,27 +76,27 @@ def print_estimates(needs: Mapping[TrialEstimate, Sequence[str]], console: Conso
             console.print(f"a trial takes about {format_duration(need.seconds.trial)}, with its evaluations")
 
 
-def print_disk_needs(
+def describe_disk_needs(
     trials: Sequence[PlannedTrial],
-    needs: dict[TrialEstimate, list[str]],
+    needs: Mapping[TrialEstimate, Sequence[str]],
     concurrency: int,
-    console: Console,
     is_other_machine: bool = False,
-) -> None:
-    """Prints the final and the peak disk usage of the trials, if `concurrency` of them run at a time.
+) -> list[str]:
+    """Lines with the final and the peak disk usage of the trials, if `concurrency` of them run at a time.
 
     Another machine also needs space for their models.
     """
     by_variant = {name: need.disk for need, names in needs.items() for name in names}
     disks = [by_variant[get_grid_cell_name(trial)] for trial in trials if get_grid_cell_name(trial) in by_variant]
     if not disks:
-        return
+        return []
     final_bytes = sum(disk.after for disk in disks)
     peak_bytes = peak_disk_bytes(disks, concurrency)
-    console.print(f"they write {format_bytes(final_bytes)} in all, and up to {format_bytes(peak_bytes)} while they run")
+    lines = [f"they write {format_bytes(final_bytes)} in all, and up to {format_bytes(peak_bytes)} while they run"]
     if is_other_machine:
         total_bytes = peak_bytes + estimate_published_bytes(list_model_paths(trial.config.model for trial in trials))
-        console.print(f"with the models' files, the machine needs {format_bytes(total_bytes)} of disk space")
+        lines.append(f"with the models' files, the machine needs {format_bytes(total_bytes)} of disk space")
+    return lines
 
 
 def estimate_local_seconds(

@@ -34,6 +34,7 @@ class SweepTotals:
     - seconds, gpu_hours: the expected values. `seconds` is None if the time is unknown
     - gpu_hours_range: low and high. Both equal `gpu_hours` if that follows from a measurement
     - trial_seconds: the expected time of each trial
+    - offloads: whether a trial offloads to the host, whose time the forecast leaves out
     """
 
     seconds: float | None
@@ -42,14 +43,17 @@ class SweepTotals:
     machine: str
     gpu_hours_range: tuple[float, float] = (0.0, 0.0)
     trial_seconds: tuple[float, ...] = ()
+    offloads: bool = False
 
     def describe_gpu_hours(self, price: GpuPrice | None = None) -> str:
         """Describes the cost, as in ``60 to 110 GPU-hours (84 expected), 24.00 EUR to 44.00 EUR``."""
         low, high = self.gpu_hours_range
+        uncounted = ", plus the time for offloading" if self.offloads else ""
         if _format_hours(low) == _format_hours(high):
-            return _describe_hours(self.gpu_hours, price)
+            return f"{_describe_hours(self.gpu_hours, price)}{uncounted}"
         hours = f"{_format_hours(low)} to {_format_hours(high)} GPU-hours ({_format_hours(self.gpu_hours)} expected)"
-        return f"{hours}, {price.format_cost(low)} to {price.format_cost(high)}" if price else hours
+        cost = f", {price.format_cost(low)} to {price.format_cost(high)}" if price else ""
+        return f"{hours}{cost}{uncounted}"
 
 
 def forecast_sweep_totals(trials: Sequence[PlannedTrial], needs: VariantsByEstimate | None = None) -> SweepTotals:
@@ -77,6 +81,7 @@ def forecast_sweep_totals(trials: Sequence[PlannedTrial], needs: VariantsByEstim
         machine=f"{count_trial_gpus(largest):g} x {largest.resources.accelerator}",
         gpu_hours_range=(sum_gpu_hours(trials, fast), sum_gpu_hours(trials, slow)),
         trial_seconds=expected,
+        offloads=any(by_variant[get_grid_cell_name(trial)].memory.host for trial in trials),
     )
 
 

@@ -1,7 +1,9 @@
 """A dry run prints the plan, the time and all warnings. Its other estimates need --details."""
 
+import re
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 
@@ -52,6 +54,38 @@ def test_no_warning_needs_details(options, dry_run, write_spec, monkeypatch):
     assert warnings == list_warnings(dry_run(file, *options, "--details"))
     for text in ("does not fit: a trial needs", "Qwen/Qwen2.5-Math-1.5B", "1 seed cannot show any difference"):
         assert any(text in warning for warning in warnings), text
+
+
+@pytest.mark.parametrize("options", [[], ["--machine", "1x4090"]])
+def test_a_trial_has_one_size_and_each_remedy_has_the_estimates_of_its_own_dry_run(options, dry_run, write_spec):
+    def plan(*overrides):
+        file = write_spec(scale="one_gpu", overrides=["model=qwen2_5_math_1_5b", "task=arithmetic", *overrides])
+        return dry_run(file, "--details", *options)
+
+    def find_sizes(printed):
+        return re.findall(r"(?:a trial needs (?:up to )?|│ memory +│ +)([\d.]+ GiB)", printed)
+
+    printed = plan()
+    sizes = find_sizes(printed)
+    assert (len(sizes) >= 3, len(set(sizes))) == (True, 1), printed
+    assert not re.search(r"^\S.*(GPU-hours|they write)|^they write", printed, re.MULTILINE), "it cannot start"
+    remedies = re.findall(r"^with (.*):\n((?:  .*\n)+)", printed, re.MULTILINE)
+    assert len(remedies) == 2
+    for overrides, estimates in remedies:
+        with_remedy = plan(*overrides.split())
+        assert "not fit" not in with_remedy
+        assert f"{overrides} ({find_sizes(with_remedy)[0]}" in printed
+        assert ("GPU-hours" in estimates, "they write" in estimates) == (True, True)
+        assert ("plus the time for offloading" in estimates) == ("offload" in overrides)
+        for line in estimates.splitlines():
+            assert line.strip() in with_remedy
+
+
+def test_a_trial_on_the_cpu_has_one_size(dry_run, write_spec, monkeypatch):
+    monkeypatch.setattr("minrl.trainer.trial.machine_needs.read_host_memory", lambda: SimpleNamespace(limit=2**29))
+    printed = dry_run(write_spec(overrides=["engine=deepspeed", "engine.ranks=2"]), "--details")
+    warned, reported = re.findall(r"a trial needs (?:up to )?([\d.]+ \w+) of memory", printed)
+    assert warned == reported
 
 
 @pytest.mark.parametrize("options", [["--details"], ["--machine", "1x4090"]])

@@ -16,7 +16,12 @@ from minrl.trainer.models.config_files import PREFIX_TREE_MODEL_TYPES
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.prefix_tree import build_prefix_tree
-from minrl.trainer.models.prompt_sharing import count_group_tokens, distribute_prompt_groups, group_by_shared_prompt
+from minrl.trainer.models.prompt_sharing import (
+    count_group_tokens,
+    count_pass_tokens,
+    distribute_prompt_groups,
+    group_by_shared_prompt,
+)
 from minrl.trainer.models.tree_attention import build_row_layout
 from minrl.trainer.rollout import Problem, Rollout
 from tests.model_families import EXPERTS, TEXT
@@ -161,11 +166,11 @@ def test_every_tensor_of_a_batch_is_on_the_device() -> None:
 
 
 def test_a_shared_prompt_appears_once() -> None:
-    assert group_by_shared_prompt(ROLLOUTS, 1000) == [(2, 0, 1), (4, 3), (5,), (9, 6, 7, 8)]
+    assert group_by_shared_prompt(ROLLOUTS, 1000, copy_weight=0) == [(2, 0, 1), (4, 3), (5,), (9, 6, 7, 8)]
 
 
 def test_a_part_stays_within_the_budget_unless_a_response_alone_does_not() -> None:
-    parts = group_by_shared_prompt(ROLLOUTS, 10)
+    parts = group_by_shared_prompt(ROLLOUTS, 10, copy_weight=0)
     assert sorted(i for part in parts for i in part) == list(range(len(ROLLOUTS)))
     assert all(len(part) == 1 or count_group_tokens(ROLLOUTS, part) <= 10 for part in parts)
     assert any(len(part) > 1 for part in parts)
@@ -174,8 +179,31 @@ def test_a_part_stays_within_the_budget_unless_a_response_alone_does_not() -> No
 
 def test_a_part_may_have_as_many_tokens_as_the_budget() -> None:
     group = rollouts_of((5, (3, 1, 8)))
-    assert group_by_shared_prompt(group, 17) == [(2, 0, 1)]
-    assert group_by_shared_prompt(group, 16) == [(2, 1), (0,)]
+    assert group_by_shared_prompt(group, 17, copy_weight=0) == [(2, 0, 1)]
+    assert group_by_shared_prompt(group, 16, copy_weight=0) == [(2, 1), (0,)]
+
+
+def test_copies_of_a_prompt_and_padding_count_in_the_budget() -> None:
+    """Three rows of 24 hold 29 tokens and 43 copies: 40 of the prompt, and 3 for padding."""
+    group = rollouts_of((20, (4, 3, 2)))
+    assert count_pass_tokens(group, [(0, 1, 2)], copy_weight=0.25) == 29 + 43 / 4
+    assert group_by_shared_prompt(group, 40, copy_weight=0.25) == [(0, 1, 2)]
+    assert group_by_shared_prompt(group, 39, copy_weight=0.25) == [(0, 2), (1,)]
+
+
+@pytest.mark.parametrize("ranks", [1, 3])
+@pytest.mark.parametrize("seed", range(8))
+def test_the_rows_that_attention_builds_stay_within_the_budget(seed: int, ranks: int) -> None:
+    rng = random.Random(seed)
+    longest, weight = rng.choice((5, 80)), rng.uniform(0.05, 0.25)
+    groups = [(rng.randint(20, 120), [rng.randint(2, longest) for _ in range(rng.randint(1, 16))]) for _ in range(12)]
+    rollouts = rollouts_of(*groups)
+    passes = [micro for hand in distribute_prompt_groups(rollouts, 500, ranks, weight) for micro in hand]
+    assert sorted(row for micro in passes if micro.counts for row in micro.rows) == list(range(len(rollouts)))
+    for micro in passes:
+        batch = collate_prefix_tree([rollouts[row] for row in micro.rows], CPU)
+        nodes, places = batch.input_ids.numel(), len(batch.sharing.rows.tokens)
+        assert nodes + weight * (places - nodes) <= 500
 
 
 def test_every_response_counts_on_one_rank_and_ranks_take_equally_many_passes() -> None:
@@ -188,13 +216,13 @@ def test_every_response_counts_on_one_rank_and_ranks_take_equally_many_passes() 
 def test_prompt_groups_count_their_tokens_without_padding() -> None:
     """Parts of 17 and of 5 tokens fill 22 end to end; as rows they would be 34."""
     rollouts = rollouts_of((5, (3, 1, 8)), (2, (1, 2)))
-    [hand] = distribute_prompt_groups(rollouts, token_budget=22, ranks=1)
+    [hand] = distribute_prompt_groups(rollouts, token_budget=22, ranks=1, copy_weight=0)
     assert [len(micro.rows) for micro in hand] == [5]
 
 
 def test_no_rank_is_left_without_work_for_the_sake_of_a_prompt() -> None:
     """Two prompts with eight responses on four ranks: 1,800 tokens on two of them would leave two idle."""
-    hands = distribute_prompt_groups(rollouts_of((200, (200,) * 8), (200, (200,) * 8)), token_budget=4096, ranks=4)
+    hands = distribute_prompt_groups(rollouts_of((200, (200,) * 8), (200, (200,) * 8)), 4096, ranks=4, copy_weight=0.1)
     for hand in hands:
         assert sum(len(micro.rows) for micro in hand if micro.counts) == 4
 

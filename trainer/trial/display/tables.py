@@ -3,7 +3,7 @@
 from minrl.core.machine_check import format_bytes
 from minrl.core.text_table import TextTable
 from minrl.trainer.trial.forecast.estimate import TrialEstimate
-from minrl.trainer.trial.forecast.memory import RESERVED_GIB
+from minrl.trainer.trial.forecast.memory import GIB, RESERVED_GIB
 
 _REUSED = "reuses the memory of updates"
 _MEMORY_REMARKS = {  # parts of a trial's memory, with remarks
@@ -40,25 +40,20 @@ def build_estimate_table(estimate: TrialEstimate, title: str) -> TextTable:
     work = estimate.work
     seconds = estimate.seconds
     rows: list[list[str]] = []
-    reserved = f"of one {estimate.accelerator}, and {RESERVED_GIB:g} GiB for the driver"
-    memory_remark = reserved if estimate.accelerator else "of the process"
+    where = f"of one {estimate.accelerator or 'GPU'}"
     rows.append(["parameters", format_with_si_prefix(estimate.parameters)])
     source = "of the task's problems" if estimate.prompt_known else "as rollout.max_prompt_length and the model allow"
     rows.append(["longest prompt", f"{estimate.prompt_tokens:,} tokens", source])
-    rows.append(["memory", format_bytes(memory.peak), memory_remark])
+    rows.append(["memory", format_bytes(memory.needed), "of the process" if memory.process else where])
     for name, remark in _MEMORY_REMARKS.items():
         if getattr(memory, name) and (name not in ("checkpoint", "average") or memory.process):
             note = _REUSED if name == "sampler" and memory.lent else remark
             rows.append([f"  {name}", format_bytes(getattr(memory, name)), note])
     if not memory.process:
-        offloaded = "a copy of a checkpoint"
-        if memory.average:
-            offloaded += ", the averaged weights and their copy"
-        if memory.host:
-            offloaded += ", and what is offloaded"
-        host_remark = f"{offloaded}, all ranks" if estimate.ranks > 1 else offloaded
-        host = memory.host + 2 * memory.average + memory.checkpoint * estimate.ranks
-        rows.append(["host memory", format_bytes(host), host_remark])
+        rows.append(["  reserve", format_bytes(RESERVED_GIB * GIB), "for the driver, and for fragmented memory"])
+    if estimate.host_bytes != memory.needed:
+        offloaded = ", with what is offloaded" if memory.host else ""
+        rows.append(["host memory", format_bytes(estimate.host_bytes), f"of all processes{offloaded}"])
     disk = estimate.disk
     rows.append(["disk", format_bytes(disk.peak), f"during training, and {format_bytes(disk.after)} afterwards"])
     for name, remark in _DISK_REMARKS.items():

@@ -1,9 +1,9 @@
 """Estimates a trial's operations and time before anything runs.
 
 The time assumes that trainers reach the shares of a GPU's published figures below, and that nothing is rejected.
-Lengths, and the share of groups with an advantage, come from `scenarios`. Passes share prompts if the model can, as
-without flash-attn. Not included are custom grading, transfers between host and GPU (offload), links that are slower
-than NVLink (`transfers`), and the start. A trial logs its actual times under timing_s/*.
+Lengths, and the share of groups with an advantage, come from `scenarios`. Not included are custom grading, transfers
+between host and GPU (offload), links that are slower than NVLink (`transfers`), and the start. A trial logs its actual
+times under timing_s/*.
 benchmarks/studies/work.md compares the estimates with published runs.
 """
 
@@ -13,7 +13,7 @@ from itertools import pairwise
 
 from minrl.trainer.config import TrialConfig, dynamic_sampling, every_rank_samples
 from minrl.trainer.config.accelerators import Accelerator
-from minrl.trainer.config.choices import Attention, GeneratorBackend, Objective, Rejected
+from minrl.trainer.config.choices import GeneratorBackend, Rejected
 from minrl.trainer.config.evaluation import (
     count_final_responses,
     count_greedy_responses,
@@ -30,13 +30,16 @@ from minrl.trainer.config.required_passes import (
     uses_partial_scoring,
 )
 from minrl.trainer.config.sampling import problems_per_sampler_call
+from minrl.trainer.models.decoder_shape import DecoderShape, Precision, count_recomputed_layers
+from minrl.trainer.models.prompt_sharing import count_stored_tokens
 from minrl.trainer.rewards.overlap import grades_in_background
 from minrl.trainer.sampling.vllm_limits import choose_max_running_responses, compute_workspace_bytes
 from minrl.trainer.trial.forecast.memory import (
     MemoryEstimate,
     computes_in_bfloat16,
-    count_recomputed_layers,
+    forecast_stored_bytes,
     sampler_has_own_weights,
+    shares_prompts,
 )
 from minrl.trainer.trial.forecast.scenarios import (
     ASSUMED_PASS_RATE,
@@ -44,7 +47,6 @@ from minrl.trainer.trial.forecast.scenarios import (
     MeanTokenLengths,
     assumed_token_lengths,
 )
-from minrl.trainer.trial.forecast.shapes import DecoderShape
 
 # In training and scoring, matrix products reach this share of the published speed. In addition, each value that a layer
 # keeps is moved this many times through memory, which matters more for small models. Together, an H100 reaches 0.38 of
@@ -64,10 +66,14 @@ CHECK_SECONDS = 2e-3  # for an answer, with two processes: 0.2 ms for numbers, a
 
 @dataclass(frozen=True, slots=True)
 class StepWork:
-    """The work of one step: sampled responses, trained tokens with prompts, and floating-point operations by phase."""
+    """The work of one step: sampled responses, trained tokens with prompts, and floating-point operations by phase.
+
+    stored_tokens: the trained tokens as the budgets of their passes count them
+    """
 
     responses: int
     tokens: float
+    stored_tokens: float
     sample_flops: float
     score_flops: float
     update_flops: float
@@ -172,16 +178,25 @@ def estimate_step_work(
         backward += 1
     batches = sum(sampler_batch_sizes(config)) / config.rollout.prompts_per_step  # more than 1 with dynamic sampling
     scored, updated = _count_scoring_passes(config, trained), trained * (1 + backward)
-    return StepWork(round(batches * count), trained * tokens, batches * sampled, scored * forward, updated * forward)
+    stored = count_stored_tokens(tokens, count * (prompt + response), forecast_stored_bytes(config, shape).copy_weight)
+    return StepWork(
+        round(batches * count),
+        trained * tokens,
+        trained * stored,
+        batches * sampled,
+        scored * forward,
+        updated * forward,
+    )
 
 
 def _count_responses_per_prompt(config: TrialConfig, shape: DecoderShape, lengths: MeanTokenLengths) -> float:
     """The responses that share one copy of their prompt in a pass."""
-    is_packed = config.engine.attention is Attention.flash
-    if is_packed or not shape.shares_prompts or config.algorithm.objective is Objective.dpo:
+    if not shares_prompts(config, shape):
         return 1.0
     in_update = config.rollout.n / (config.trainer.updates_per_step if config.trainer.shuffle_responses else 1)
-    return max(1.0, min(in_update, (config.engine.micro_batch_tokens - lengths.prompt) / lengths.response))
+    first = lengths.prompt + lengths.response
+    further = count_stored_tokens(lengths.response, first, forecast_stored_bytes(config, shape).copy_weight)
+    return max(1.0, min(in_update, 1 + (config.engine.micro_batch_tokens - first) / further))
 
 
 def _count_eval_passes(config: TrialConfig) -> int:
@@ -268,13 +283,15 @@ def estimate_times(
 
 def count_update_passes(config: TrialConfig, work: StepWork) -> int:
     """The micro-batches of each rank in the updates of one step."""
-    tokens = work.tokens / config.trainer.updates_per_step / config.engine.ranks
+    tokens = work.stored_tokens / config.trainer.updates_per_step / config.engine.ranks
     return config.trainer.updates_per_step * math.ceil(tokens / config.engine.micro_batch_tokens)
 
 
 def achieved_flops_per_second(device: Accelerator, shape: DecoderShape) -> float:
     """Operations per second in training and scoring."""
-    moved = MEMORY_TRAFFIC_FACTOR * shape.num_layers * shape.activation_bytes(2, 2) / (2 * shape.body_parameters)
+    moved = (
+        MEMORY_TRAFFIC_FACTOR * shape.num_layers * shape.activation_bytes(Precision(2, 2)) / (2 * shape.body_parameters)
+    )
     return 1 / (1 / (MATMUL_EFFICIENCY * device.tflops * 1e12) + moved / (device.bandwidth * 1e12))
 
 

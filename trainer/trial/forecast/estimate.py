@@ -1,7 +1,4 @@
-"""Estimates what one trial needs, and warns about what does not fit.
-
-On a GPU, `RESERVED_GIB` is added to the estimate, for the driver and for fragmented memory.
-"""
+"""Estimates what one trial needs, and warns about what does not fit."""
 
 import math
 from dataclasses import dataclass, replace
@@ -10,6 +7,7 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.accelerators import ACCELERATORS, Accelerator
 from minrl.trainer.config.choices import EngineBackend, Offload
 from minrl.trainer.evaluation.size import saves_last_checkpoint
+from minrl.trainer.models.decoder_shape import DecoderShape
 from minrl.trainer.trial.forecast.compute_time import (
     StepWork,
     TimeEstimate,
@@ -25,9 +23,11 @@ from minrl.trainer.trial.forecast.memory import (
     averaged_weights_bytes,
     computes_in_bfloat16,
     count_trained_parameters,
+    estimate_host_bytes,
 )
 from minrl.trainer.trial.forecast.memory_fit import (
     AvailableGpus,
+    Misfit,
     ModelSizes,
     compute_gpu_share,
     describe_reduced_sharing,
@@ -35,7 +35,7 @@ from minrl.trainer.trial.forecast.memory_fit import (
 )
 from minrl.trainer.trial.forecast.recomputation import fit_to_gpu, fit_to_planned_gpu, format_fitted_settings
 from minrl.trainer.trial.forecast.scenarios import ForecastScenario, MeanTokenLengths, build_forecast_scenarios
-from minrl.trainer.trial.forecast.shapes import DecoderShape, read_decoder_shape
+from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 from minrl.trainer.trial.forecast.transfers import (
     count_transferred_bytes,
     describe_disk_speed_needs,
@@ -167,7 +167,7 @@ class TrialEstimate:
     - gpu_share: the share of a GPU's memory that each rank needs; None without an accelerator, like `seconds`
     - flops: operations of the whole trial, with its evaluations
     - response_range, seconds_range: the mean response length and the times in the fast and the slow scenario
-    - warnings: what does not fit
+    - warnings: what does not fit. `misfit` is the one of them that says that the GPU is too small
     - requirements: what `seconds` needs of the disk, and of the links between GPUs
     - fitted_settings: what `engine.fit_to_gpu` chooses for the accelerator, as overrides
     """
@@ -189,6 +189,16 @@ class TrialEstimate:
     seconds_range: tuple[TimeEstimate, TimeEstimate] | None
     requirements: tuple[str, ...] = ()
     fitted_settings: str = ""
+    misfit: Misfit | None = None
+
+    @property
+    def host_bytes(self) -> float:
+        return estimate_host_bytes(self.memory, self.parameters, self.ranks)
+
+    @property
+    def needed_bytes(self) -> float:
+        """The size of the trial: on each of its GPUs, or else of all its processes."""
+        return self.host_bytes if self.memory.process else self.memory.needed
 
 
 def estimate_trial_resources(
@@ -216,8 +226,13 @@ def estimate_trial_resources(
     device = ACCELERATORS[name] if name is not None else None
     memory = sizes.estimate_memory(config, device)
     work = estimate_step_work(config, shape, lengths)
-    seconds = seconds_range = None
+    seconds = seconds_range = misfit = None
+    warnings = _list_length_warnings(config, shape)
     if device is not None:
+        available = AvailableGpus(f"one {name}", device.memory_gib, gpus)
+        misfit = find_gpu_misfit(unfitted, available, longest_prompt)
+        if problem := misfit or describe_reduced_sharing(config, sizes, available):
+            warnings.append(str(problem))
         low, seconds, high = (
             _estimate_times_with_saving(config, sizes, memory, device, scenario, heldout)
             for scenario in (fast, expected, slow)
@@ -238,7 +253,8 @@ def estimate_trial_resources(
         seconds=seconds,
         seconds_range=seconds_range,
         response_range=(fast.lengths.response, slow.lengths.response),
-        warnings=tuple(_list_fit_warnings(config, sizes, gpus)),
+        warnings=tuple(warnings),
+        misfit=misfit,
         requirements=_list_requirements(config, sizes, work, seconds.step) if seconds else (),
         fitted_settings=format_fitted_settings(config) if device and unfitted.engine.fit_to_gpu else "",
     )
@@ -271,16 +287,11 @@ def estimate_gpu_memory_share(config: TrialConfig, memory_gib: float, longest_pr
     return compute_gpu_share(sizes.estimate_memory(config, AvailableGpus("", memory_gib).device), memory_gib)
 
 
-def _list_fit_warnings(config: TrialConfig, sizes: ModelSizes, num_gpus: int | None) -> list[str]:
-    warnings: list[str] = []
+def _list_length_warnings(config: TrialConfig, shape: DecoderShape) -> list[str]:
     longest = config.rollout.max_response_length
-    if longest >= sizes.shape.max_positions:
-        warnings.append(
-            f"rollout.max_response_length={longest} leaves no room for a prompt in the model's "
-            f"{sizes.shape.max_positions} positions: set it lower"
-        )
-    if (name := config.resources.accelerator) is None:
-        return warnings
-    gpus = AvailableGpus(f"one {name}", ACCELERATORS[name].memory_gib, num_gpus)
-    problem = find_gpu_misfit(config, gpus, sizes.longest_prompt) or describe_reduced_sharing(config, sizes, gpus)
-    return [*warnings, str(problem)] if problem else warnings
+    if longest < shape.max_positions:
+        return []
+    return [
+        f"rollout.max_response_length={longest} leaves no room for a prompt in the model's "
+        f"{shape.max_positions} positions: set it lower"
+    ]

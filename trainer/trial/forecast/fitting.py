@@ -16,10 +16,13 @@ MIN_SIZES = {"engine.micro_batch_tokens": 2048, "engine.logit_chunk_tokens": 512
 
 
 class Remedy(NamedTuple):
-    """Overrides for the user to add, and the configuration that they give."""
+    """Settings for the user to add."""
 
-    overrides: str
-    config: TrialConfig
+    settings: Settings
+
+    @property
+    def overrides(self) -> str:
+        return " ".join(f"{key}={format_scalar(value)}" for key, value in self.settings.items())
 
 
 def find_settings_that_fit(
@@ -45,8 +48,7 @@ def find_settings_that_fit(
         settings = _search_settings(start_config, _list_memory_options(start_config, gpus), fits, peak, is_usable)
         if settings is not None:
             changed = {key: value for key, value in {**start, **settings}.items() if get_setting(config, key) != value}
-            text = " ".join(f"{key}={format_scalar(value)}" for key, value in changed.items())
-            remedies.append(Remedy(text, with_settings(start_config, settings)))
+            remedies.append(Remedy(changed))
     return remedies
 
 

@@ -13,17 +13,20 @@ tokens does not reach.
 """
 
 import math
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 
-from minrl.trainer.config import EngineConfig, ModelConfig, TrialConfig
+from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.accelerators import Accelerator
 from minrl.trainer.config.choices import Baseline, Dtype, EngineBackend, GeneratorBackend, Objective, Offload
 from minrl.trainer.config.evaluation import weight_averaging_power
 from minrl.trainer.config.schema import uses_vllm_sleep
 from minrl.trainer.config.trunks import trunks_by_setting
+from minrl.trainer.models.attention_choice import AttentionKind, choose_attention, is_flash_attn_installed
+from minrl.trainer.models.decoder_shape import DecoderShape, Precision, StoredBytes, estimate_stored_bytes
 from minrl.trainer.models.prompt_lengths import peak_tokens_in_flight
+from minrl.trainer.models.prompt_sharing import count_stored_tokens
 from minrl.trainer.trial.forecast.offloading import estimate_gradient_sum_bytes, estimate_offloaded_bytes
-from minrl.trainer.trial.forecast.shapes import DecoderShape, read_decoder_shape
+from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 
 GIB = 2**30
 RESERVED_GIB = 2.0  # of a GPU, for the driver and for fragmented memory
@@ -33,6 +36,7 @@ BUCKET_VALUES = 5e8  # ZeRO's default reduce_bucket_size
 # with and without vLLM and DeepSpeed installed. DeepSpeed's own memory is extra.
 PROCESS_GIB = 0.6
 DEEPSPEED_GIB = 0.1
+GPU_PROCESS_GIB = 4.0  # assumed host memory of a rank with CUDA's libraries and vLLM
 LOGITS_BYTES = 6  # per logit: float32, reused for log-probability and gradient, and perhaps bfloat16 before
 
 
@@ -87,13 +91,32 @@ class MemoryEstimate:
         working = self.casts + max(self.scoring, updating)
         return resident + (max(working, self.sampler) if self.lent else working + self.sampler)
 
+    @property
+    def needed(self) -> float:
+        """The size that users see, and that must fit: the peak, on a GPU with its reserve."""
+        return self.peak + (0.0 if self.process else RESERVED_GIB * GIB)
+
+
+def estimate_host_bytes(memory: MemoryEstimate, parameters: int, ranks: int) -> float:
+    """A rough peak of all ranks. On GPUs, each loads the model on the host, and later stages checkpoints there."""
+    if memory.process:
+        return ranks * memory.peak + memory.host
+    training = ranks * memory.checkpoint + memory.average + memory.host
+    return ranks * GPU_PROCESS_GIB * GIB + max(ranks * 4.0 * parameters, training)
+
 
 @dataclass(frozen=True, slots=True)
 class MicroBatchSize:
-    """The size of the largest micro-batch: its tokens, including padding, and how many of them have logits at once."""
+    """Upper limits of a micro-batch.
+
+    - tokens: as its budget counts them, with padding and attention's copies
+    - predicted: the tokens that have logits at once
+    - copies: those of prompts in tree attention's rows
+    """
 
     tokens: float
     predicted: float
+    copies: float = 0.0
 
 
 def largest_micro_batch(
@@ -104,28 +127,46 @@ def largest_micro_batch(
     `prompt_tokens` is a maximum.
     """
     response = config.rollout.max_response_length
-    budget = config.engine.micro_batch_tokens
     rows = math.ceil(problems * n / config.engine.ranks)
-    per_prompt = min(rows, _responses_per_prompt_copy(config, n, prompt_tokens))
-    length = prompt_tokens + per_prompt * response
+    per_prompt = min(rows, n) if shares_prompts(config, shape) else 1
+    weight = forecast_stored_bytes(config, shape).copy_weight
+    group = count_stored_tokens(prompt_tokens + per_prompt * response, per_prompt * (prompt_tokens + response), weight)
     inseparable = 2 if config.algorithm.objective is Objective.dpo else 1  # responses, which may exceed the budget
-    tokens = min(max(budget, inseparable * (prompt_tokens + response)), math.ceil(rows / per_prompt) * length)
-    return MicroBatchSize(tokens, min(config.engine.logit_chunk_tokens, rows * response, tokens))
+    budget = max(config.engine.micro_batch_tokens, inseparable * (prompt_tokens + response))
+    groups = math.ceil(rows / per_prompt)
+    tokens = min(budget, groups * group)
+    # A pass has the most prompts if their responses are short.
+    prompts = min(groups * prompt_tokens, tokens / count_stored_tokens(1, per_prompt, weight))
+    predicted = min(config.engine.logit_chunk_tokens, rows * response, tokens)
+    return MicroBatchSize(tokens, predicted, (per_prompt - 1) * prompts)
 
 
-def _shares_prompts(config: TrialConfig) -> bool:
-    """Whether responses certainly share copies of their prompts. On a GPU, flash attention may pack them instead."""
-    return not config.resources.gpus and config.algorithm.objective is not Objective.dpo
+def forecast_attention(config: TrialConfig, shape: DecoderShape) -> AttentionKind:
+    """The attention that a trial will choose, if its GPU and its model can pack sequences."""
+    runs_kernels = config.resources.gpus > 0 and computes_in_bfloat16(config)
+    return choose_attention(
+        config.engine.attention,
+        runs_kernels,
+        runs_kernels and is_flash_attn_installed(),
+        lambda kind: kind is not AttentionKind.tree or shape.shares_prompts,
+    )
 
 
-def _responses_per_prompt_copy(config: TrialConfig, n: int, prompt_tokens: int) -> int:
-    """How many of n responses of maximum length share one copy of their prompt."""
-    free_tokens = config.engine.micro_batch_tokens - prompt_tokens
-    return max(1, min(n, free_tokens // config.rollout.max_response_length)) if _shares_prompts(config) else 1
+def shares_prompts(config: TrialConfig, shape: DecoderShape) -> bool:
+    """Whether a pass counts a prompt once for all its responses. DPO's pairs count it twice."""
+    return forecast_attention(config, shape) is AttentionKind.tree and config.algorithm.objective is not Objective.dpo
 
 
-def count_recomputed_layers(engine: EngineConfig, shape: DecoderShape) -> int:
-    return max(0, shape.num_layers - engine.stored_layers) if engine.gradient_checkpointing else 0
+def forecast_stored_bytes(config: TrialConfig, shape: DecoderShape) -> StoredBytes:
+    is_tree = forecast_attention(config, shape) is AttentionKind.tree
+    return estimate_stored_bytes(shape, config.engine, _forecast_precision(config), is_tree)
+
+
+def _forecast_precision(config: TrialConfig) -> Precision:
+    compute = 2 if computes_in_bfloat16(config) else 4
+    # The torch engine keeps float32 weights, and casts them when needed.
+    weights = compute if config.engine.backend is EngineBackend.deepspeed else 4
+    return Precision(compute, weights, config.model.lora_rank)
 
 
 def computes_in_bfloat16(config: TrialConfig) -> bool:
@@ -161,8 +202,8 @@ def estimate_memory(
     engine = config.engine
     bf16 = computes_in_bfloat16(config)
     sharded = engine.backend is EngineBackend.deepspeed
-    bf16_weights = bf16 and sharded  # the torch engine keeps float32 weights and casts them when needed
-    width = 2 if bf16_weights else 4
+    precision = _forecast_precision(config)
+    compute, width = precision.compute, precision.weights
     stage = engine.zero_stage if sharded else 0
     lora_rank = config.model.lora_rank
     has_whole_critic = sharded and config.algorithm.baseline is Baseline.critic  # on rank 0, as in the torch engine
@@ -172,7 +213,7 @@ def estimate_memory(
 
     weights = (trained * width + frozen * (2 if bf16 else 4)) / (engine.ranks if stage == 3 else 1)
     gradients = trained * 4 / (engine.ranks if stage >= 2 else 1)  # summed in float32 over the micro-batches
-    has_master_weights = bf16_weights or stage >= 1  # ZeRO updates its own float32 weights, whatever the model's type
+    has_master_weights = width == 2 or stage >= 1  # ZeRO updates its own float32 weights, whatever the model's type
     # This includes the two moments.
     optimizer = trained * (12 if has_master_weights else 8) / (engine.ranks if stage >= 1 else 1)
     kept_gradients = sharded and stage in (0, 3)
@@ -192,14 +233,8 @@ def estimate_memory(
         gradients += trained * 4
         optimizer += trained * 8
 
-    compute = 2 if bf16 else 4
-    residual = 4 if lora_rank else width  # with adapters, all engines have float32 states between the layers
-    layer_bytes = shape.activation_bytes(compute, residual, lora_rank)
-    layer_bytes += _attention_copy_bytes(config, shape, prompt_tokens, compute)
-    recomputed = count_recomputed_layers(engine, shape)
-    layers = max(1, shape.num_layers - recomputed)
-    stored = recomputed * shape.hidden_size * residual
-    last_norm_bytes = 8 * shape.hidden_size
+    # For a moment, one layer has attention's copies twice more: as gradients, and in float32 before a cast.
+    copy_bytes = 2 * shape.attention_bytes(compute)
     update, scored = _largest_micro_batches(config, shape, prompt_tokens)
     logit_bytes = shape.vocab_size * LOGITS_BYTES
     cast = 0 if lora_rank or (sharded and not has_whole_critic) else parameters
@@ -210,11 +245,12 @@ def estimate_memory(
         reference=0.0 if lora_rank else parameters * width,  # with adapters, the reference is the policy without them
         copy=_sampler_weight_bytes(config, parameters, device, bf16),
         gradients=gradients,
-        activations=update.tokens * (layers * layer_bytes + stored + last_norm_bytes),
+        activations=update.tokens * forecast_stored_bytes(config, shape).token,
         logits=update.predicted * logit_bytes + (0 if lora_rank else shape.head_parameters * width),
         casts=2.0 * cast if bf16 else 0.0,
         # In scoring, a layer's values are freed after the next layer.
-        scoring=scored.tokens * layer_bytes + scored.predicted * logit_bytes,
+        scoring=scored.tokens * shape.activation_bytes(precision)
+        + max(scored.copies * copy_bytes, scored.predicted * logit_bytes),
         sampler=_sampler_bytes(config, shape, parameters, device, bf16, prompt_tokens),
         host=host,
         process=0.0 if config.resources.gpus else process_gib * GIB,
@@ -223,21 +259,8 @@ def estimate_memory(
         lent=uses_vllm_sleep(config) or config.rollout.backend is not GeneratorBackend.vllm,
         kept=kept_gradients,
         others=_count_frozen_model_params(config) * compute,
-        backward=update.tokens * 2 * compute * shape.intermediate_size,
+        backward=max(update.tokens * 2 * compute * shape.intermediate_size, update.copies * copy_bytes),
     )
-
-
-def _attention_copy_bytes(config: TrialConfig, shape: DecoderShape, prompt_tokens: int, value_bytes: int) -> float:
-    """What attention stores twice, for one token in one layer."""
-    result_bytes = value_bytes * shape.attention_width
-    if _shares_prompts(config):  # attention copies prompts to each response, but also stores its result without copies
-        per_prompt = _responses_per_prompt_copy(config, config.rollout.n, prompt_tokens)
-        response = config.rollout.max_response_length
-        duplication = per_prompt * (prompt_tokens + response) / (prompt_tokens + per_prompt * response)
-        return (duplication - 1) * shape.attention_bytes(value_bytes) + result_bytes
-    if config.algorithm.objective is Objective.dpo:
-        return 0.0
-    return result_bytes  # a GPU without flash-attn also stores that result twice
 
 
 def _count_frozen_model_params(config: TrialConfig) -> int:
@@ -267,7 +290,7 @@ def _largest_micro_batches(
         largest_micro_batch(config, shape, problems, n, prompt_tokens)
         for problems, n in ((rollout.prompts_per_step, rollout.n), (evaluated, evaluation.k))
     )
-    scored = MicroBatchSize(max(step.tokens, held_out.tokens), max(step.predicted, held_out.predicted))
+    scored = MicroBatchSize(*map(max, astuple(step), astuple(held_out), strict=True))
     return update, scored
 
 

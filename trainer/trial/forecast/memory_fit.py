@@ -6,17 +6,25 @@ Dry runs, the checks before a start and out-of-memory errors all get their advic
 import math
 from dataclasses import dataclass, replace
 
+from minrl.core.machine_check import format_bytes
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.accelerators import Accelerator
 from minrl.trainer.config.choices import GeneratorBackend
+from minrl.trainer.models.decoder_shape import DecoderShape
 from minrl.trainer.sampling.vllm_limits import WORKSPACE_BYTES
 from minrl.trainer.trial.forecast.compute_time import max_concurrent_responses
 from minrl.trainer.trial.forecast.fitting import Remedy, find_settings_that_fit, with_settings
-from minrl.trainer.trial.forecast.memory import GIB, RESERVED_GIB, MemoryEstimate, computes_in_bfloat16, estimate_memory
+from minrl.trainer.trial.forecast.memory import (
+    GIB,
+    MemoryEstimate,
+    computes_in_bfloat16,
+    estimate_host_bytes,
+    estimate_memory,
+)
 from minrl.trainer.trial.forecast.placement import max_trials_per_gpu, reserved_gpu_share
 from minrl.trainer.trial.forecast.recomputation import fit_to_gpu
 from minrl.trainer.trial.forecast.scenarios import PROMPT_TOKENS
-from minrl.trainer.trial.forecast.shapes import DecoderShape, read_decoder_shape
+from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 
 FORECAST_TOLERANCE = 1.25  # a trial whose forecast is up to this multiple of the memory may still fit
 MIN_CONCURRENT_RESPONSES = 8  # at a time: a setting that leaves vLLM with fewer is not suggested
@@ -38,6 +46,9 @@ class ModelSizes:
     def estimate_memory(self, config: TrialConfig, device: Accelerator | None) -> MemoryEstimate:
         return estimate_memory(config, self.shape, self.shape.parameters, device, self.max_prompt_tokens(config))
 
+    def estimate_host_bytes(self, config: TrialConfig) -> float:
+        return estimate_host_bytes(self.estimate_memory(config, None), self.shape.parameters, config.engine.ranks)
+
 
 @dataclass(frozen=True, slots=True)
 class AvailableGpus:
@@ -55,11 +66,15 @@ class AvailableGpus:
 
 @dataclass(frozen=True, slots=True)
 class Misfit:
-    """A trial that needs more memory than it can get. is_certain: the error of the forecast cannot explain it."""
+    """A trial that needs more memory than it can get.
+
+    is_certain: the error of the forecast cannot explain it. remedies: the overrides of each way that `advice` names.
+    """
 
     problem: str
     advice: str
     is_certain: bool
+    remedies: tuple[str, ...]
 
     def __str__(self) -> str:
         return f"{'does not fit' if self.is_certain else 'may not fit'}: {self.problem}. {self.advice}"
@@ -67,7 +82,7 @@ class Misfit:
 
 def compute_gpu_share(memory: MemoryEstimate, memory_gib: float) -> float:
     """The share of a GPU's memory, rounded up to ten-thousandths, because Ray counts in these."""
-    return math.ceil((memory.peak / GIB + RESERVED_GIB) / memory_gib * 1e4) / 1e4
+    return math.ceil(memory.needed / GIB / memory_gib * 1e4) / 1e4
 
 
 def find_gpu_misfit(config: TrialConfig, gpus: AvailableGpus, longest_prompt: int | None = None) -> Misfit | None:
@@ -78,7 +93,7 @@ def find_gpu_misfit(config: TrialConfig, gpus: AvailableGpus, longest_prompt: in
     sizes = ModelSizes(read_decoder_shape(config.model), longest_prompt)
     if _fits_gpu(config, sizes, gpus):  # then it also fits with the settings that it chooses
         return None
-    config = fit_to_gpu(config, gpus.memory_gib)
+    unfitted, config = config, fit_to_gpu(config, gpus.memory_gib)
     if _fits_gpu(config, sizes, gpus):
         return None
     memory = sizes.estimate_memory(config, gpus.device)
@@ -93,11 +108,13 @@ def find_gpu_misfit(config: TrialConfig, gpus: AvailableGpus, longest_prompt: in
             f"rollout.gpu_memory_utilization={config.rollout.gpu_memory_utilization:g} ({memory.sampler / GIB:.0f} "
             f"GiB of {gpus.name}) has no room for vLLM's copy of the weights and one response"
         )
-    remedies = [_describe_gpu_remedy(remedy, sizes, gpus, 0) for remedy in _find_gpu_remedies(config, sizes, gpus, 1.0)]
+    remedies = _find_gpu_remedies(config, sizes, gpus, 1.0)
+    texts = [_describe_gpu_remedy(remedy, unfitted, sizes, gpus) for remedy in remedies]
     return Misfit(
         problem,
-        _join_remedies(remedies, "a larger GPU, more GPUs or a smaller model"),
+        _join_remedies(texts, "a larger GPU, more GPUs or a smaller model"),
         lacks_room_for_weights or compute_gpu_share(least, gpus.memory_gib) > FORECAST_TOLERANCE,
+        tuple(remedy.overrides for remedy in remedies),
     )
 
 
@@ -111,37 +128,31 @@ def describe_reduced_sharing(config: TrialConfig, sizes: ModelSizes, gpus: Avail
         f"time there: {_compare_with_gpu(memory, gpus)}."
     )
     remedies = _find_gpu_remedies(config, sizes, gpus, reserved)
-    return f"{text} All fit with {_describe_gpu_remedy(remedies[0], sizes, gpus, 1)}" if remedies else text
+    return f"{text} All fit with {_describe_gpu_remedy(remedies[0], config, sizes, gpus)}" if remedies else text
 
 
-def find_cpu_misfit(config: TrialConfig, host_bytes: float) -> Misfit | None:
+def find_cpu_misfit(config: TrialConfig, host_bytes: float, longest_prompt: int | None = None) -> Misfit | None:
     """`find_gpu_misfit` for a trial on the CPU, whose ranks all use the host's memory."""
-    sizes = ModelSizes(read_decoder_shape(config.model))
-
-    def peak(changed: TrialConfig) -> float:
-        memory = sizes.estimate_memory(changed, None)
-        return changed.engine.ranks * memory.peak + memory.host
-
+    sizes = ModelSizes(read_decoder_shape(config.model), longest_prompt)
+    peak = sizes.estimate_host_bytes
     if peak(config) <= host_bytes:
         return None
     remedies = find_settings_that_fit(config, lambda changed: peak(changed) <= host_bytes, peak, gpus=None)
-    texts = [f"{remedy.overrides} ({peak(remedy.config) / GIB:.1f} GiB)" for remedy in remedies]
+    texts = [
+        f"{remedy.overrides} ({format_bytes(peak(with_settings(config, remedy.settings)))})" for remedy in remedies
+    ]
     # Steps on a CPU are often too small to fill a micro-batch or the cache.
     least = replace(sizes.estimate_memory(config, None), activations=0, logits=0, scoring=0, sampler=0, backward=0)
     return Misfit(
-        f"a trial needs {peak(config) / GIB:.1f} GiB of memory, and this machine allows {host_bytes / GIB:.1f} GiB",
+        f"a trial needs {format_bytes(peak(config))} of memory, and this machine allows {format_bytes(host_bytes)}",
         _join_remedies(texts, "a larger machine or a smaller model"),
         config.engine.ranks * least.peak > FORECAST_TOLERANCE * host_bytes,
+        tuple(remedy.overrides for remedy in remedies),
     )
 
 
 def _compare_with_gpu(memory: MemoryEstimate, gpus: AvailableGpus) -> str:
-    needed = memory.peak / GIB + RESERVED_GIB
-    decimals = 1 if round(needed) == round(gpus.memory_gib) else 0
-    return (
-        f"a trial needs {needed:.{1 if needed < 10 else decimals}f} GiB, and {gpus.name} has "
-        f"{gpus.memory_gib:.{decimals}f} GiB"
-    )
+    return f"a trial needs {format_bytes(memory.needed)}, and {gpus.name} has {round(gpus.memory_gib, 1):g} GiB"
 
 
 def _fits_gpu(config: TrialConfig, sizes: ModelSizes, gpus: AvailableGpus) -> bool:
@@ -179,10 +190,12 @@ def _find_gpu_remedies(config: TrialConfig, sizes: ModelSizes, gpus: AvailableGp
     )
 
 
-def _describe_gpu_remedy(remedy: Remedy, sizes: ModelSizes, gpus: AvailableGpus, decimals: int) -> str:
-    memory = sizes.estimate_memory(remedy.config, gpus.device)
-    host = f", and {memory.host / GIB:.0f} GiB of host memory" if memory.host else ""
-    return f"{remedy.overrides} ({memory.peak / GIB + RESERVED_GIB:.{decimals}f} GiB{host})"
+def _describe_gpu_remedy(remedy: Remedy, unfitted: TrialConfig, sizes: ModelSizes, gpus: AvailableGpus) -> str:
+    """With the size that a dry run prints once the user has added it. `engine.fit_to_gpu` may then use the room."""
+    config = fit_to_gpu(with_settings(unfitted, remedy.settings), gpus.memory_gib)
+    memory = sizes.estimate_memory(config, gpus.device)
+    host = f", and {format_bytes(sizes.estimate_host_bytes(config))} of host memory" if memory.host else ""
+    return f"{remedy.overrides} ({format_bytes(memory.needed)}{host})"
 
 
 def _join_remedies(remedies: list[str], alternatives: str) -> str:

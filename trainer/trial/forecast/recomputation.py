@@ -11,15 +11,14 @@ from minrl.core.values import format_scalar
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.accelerators import ACCELERATORS, Accelerator
 from minrl.trainer.config.schema import FITTED_KEYS
+from minrl.trainer.models.decoder_shape import DecoderShape, count_recomputed_layers
 from minrl.trainer.trial.forecast.fitting import Settings, get_setting, with_settings
 from minrl.trainer.trial.forecast.memory import (
     GIB,
-    RESERVED_GIB,
     computes_in_bfloat16,
-    count_recomputed_layers,
     estimate_memory,
 )
-from minrl.trainer.trial.forecast.shapes import DecoderShape, has_exact_shape, list_unknown_sizes, read_decoder_shape
+from minrl.trainer.trial.forecast.shapes import has_exact_shape, list_unknown_sizes, read_decoder_shape
 
 MAX_MEMORY_SHARE = 0.8  # the rest is a margin, because the forecast has not been compared with a GPU
 MICRO_BATCH_SIZES = (8192, 4096, 3072, 2048)
@@ -88,4 +87,4 @@ def _fits_with_margin(config: TrialConfig, shape: DecoderShape, memory_gib: floa
     memory = estimate_memory(config, shape, shape.parameters, device, config.rollout.max_prompt_length)
     if memory.lent:  # these settings do not change the peak of sampling
         memory = replace(memory, sampler=0.0)
-    return memory.peak / GIB + RESERVED_GIB <= MAX_MEMORY_SHARE * memory_gib
+    return memory.needed / GIB <= MAX_MEMORY_SHARE * memory_gib

@@ -11,7 +11,7 @@ from rich.console import Console
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.machine_check import format_bytes
 from minrl.sweeps.file.spec import GpuPrice, load_spec
-from minrl.sweeps.planning.estimate.needs import group_variants_by_estimate, print_disk_needs, print_setting_warnings
+from minrl.sweeps.planning.estimate.needs import describe_disk_needs, group_variants_by_estimate, print_setting_warnings
 from minrl.sweeps.planning.estimate.totals import describe_gpu_cost, forecast_sweep_totals
 from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config.compose import compose
@@ -60,9 +60,8 @@ def test_a_sweep_s_disk_space_is_added_up(write_spec: WriteSpec) -> None:
     [disk] = {found.disk for found in needs}
     most = len(trials) * disk.after + 2 * disk.state  # two run, with a second checkpoint each
 
-    printed = StringIO()
-    print_disk_needs(trials, needs, 2, Console(file=printed, width=200))
-    assert f"{format_bytes(len(trials) * disk.after)} in all, and up to {format_bytes(most)}" in printed.getvalue()
+    [line] = describe_disk_needs(trials, needs, 2)
+    assert f"{format_bytes(len(trials) * disk.after)} in all, and up to {format_bytes(most)}" in line
 
 
 @pytest.mark.parametrize(("gpus", "accelerator"), [(0, None), (1, "l4-24gb")])
@@ -97,7 +96,7 @@ def test_a_dry_run_of_a_gpu_scale_says_what_it_needs_and_what_this_machine_lacks
     assert "1.544 G" in output  # parameters
     assert "of one a10g-24gb" in output
     assert "does not fit: a trial needs " in output
-    assert "GiB, and one a10g-24gb has 22 GiB. It fits with engine." in output
+    assert "GiB, and one a10g-24gb has 22.5 GiB. It fits with engine." in output
     assert "a trial takes about " in output
     assert "not on this machine: model.path='Qwen/Qwen2.5-Math-1.5B' is not a folder here" in output
     assert "not on this machine: the trial needs resources.gpus=1" in output

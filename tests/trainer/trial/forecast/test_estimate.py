@@ -13,18 +13,20 @@ from transformers import PreTrainedModel
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import EngineConfig, ModelConfig, OptimConfig, TrialConfig
 from minrl.trainer.config.accelerators import ACCELERATORS
-from minrl.trainer.config.choices import Architecture, Objective
+from minrl.trainer.config.choices import Architecture, Attention
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.preset_files import list_presets
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.attention import configure_attention
 from minrl.trainer.models.build import build_character_tokenizer, build_hf_config, build_model
 from minrl.trainer.models.collate import TokenBatch, collate_prefix_tree, collate_rollouts
+from minrl.trainer.models.decoder_shape import Precision
 from minrl.trainer.models.loading import build_meta_model, load_hf_config
 from minrl.trainer.models.logprobs import response_hidden_states
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.forecast.compute_time import count_update_passes
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
+from minrl.trainer.trial.forecast.fitting import with_settings
 from minrl.trainer.trial.forecast.memory import (
     BUCKET_VALUES,
     GIB,
@@ -43,6 +45,7 @@ from minrl.trainer.trial.forecast.transfers import count_transferred_bytes
 from tests.model_configs import QWEN3_1_7B, write_model_config
 
 CPU = torch.device("cpu")
+NO_TREE = Attention.flash  # packed sequences store as much as rows without padding
 BFLOAT16 = [False, pytest.param(True, marks=pytest.mark.long)]  # slow on a CPU
 PARAMETERS = {  # of the checkpoints as published
     "qwen2_5_math_1_5b": 1_543_714_304,
@@ -167,11 +170,10 @@ def test_activations_take_the_bytes_that_are_estimated(bfloat16: bool, recompute
     engine = EngineConfig(micro_batch_tokens=1280, gradient_checkpointing=recompute)
     dtype = "bfloat16" if bfloat16 else "float32"
     config = replace(compose([f"engine.dtype={dtype}"]), model=shape)
-    padded = replace(config.algorithm, objective=Objective.dpo)  # whose pairs share no prompt
-    config = replace(config, engine=replace(engine, dtype=config.engine.dtype), algorithm=padded)
+    config = replace(config, engine=replace(engine, dtype=config.engine.dtype, attention=NO_TREE))
     expected = estimate_trial_resources(config, longest_prompt=4).memory.activations
     if recompute:  # what one layer needs while it is computed again is not among the kept
-        expected -= 1280 * read_decoder_shape(shape).activation_bytes(2 if bfloat16 else 4, 4)
+        expected -= 1280 * read_decoder_shape(shape).activation_bytes(Precision(2 if bfloat16 else 4, 4))
     assert kept(2560) - kept(1280) == pytest.approx(expected, rel=0.05)
 
 
@@ -188,8 +190,7 @@ def test_adapters_take_the_bytes_that_are_estimated(bfloat16: bool) -> None:
     adapters = sum(parameter.numel() for parameter in trainable_parameters(model).values())
 
     config = replace(compose([f"engine.dtype={'bfloat16' if bfloat16 else 'float32'}"]), model=shape)
-    padded = replace(config.algorithm, objective=Objective.dpo)  # whose pairs share no prompt
-    config = replace(config, engine=replace(config.engine, micro_batch_tokens=1280), algorithm=padded)
+    config = replace(config, engine=replace(config.engine, micro_batch_tokens=1280, attention=NO_TREE))
     memory = estimate_trial_resources(config, longest_prompt=4).memory
     assert adapters == read_decoder_shape(shape).adapter_parameters(8)
     assert memory.weights == frozen + 4 * adapters
@@ -225,7 +226,7 @@ def test_the_paper_s_scales_have_the_paper_s_numbers() -> None:
     [
         (
             ["resources.accelerator=l4-24gb"],
-            r"may not fit: a trial needs \d+ GiB, and one l4-24gb has 22 GiB\. It fits with ",
+            r"may not fit: a trial needs [\d.]+ GiB, and one l4-24gb has 22\.5 GiB\. It fits with ",
         ),
         (["rollout.sleep=false", "engine.zero_stage=0", "engine.dtype=float32"], r"fits with rollout\.sleep=true"),
         (["rollout.gpu_memory_utilization=0.03"], r"no room for vLLM's copy of the weights and one response"),
@@ -329,19 +330,22 @@ def test_small_step_does_not_reach_the_token_limits() -> None:
         ]
     )
     shape = read_decoder_shape(config.model)
-    assert largest_micro_batch(config, shape, 8, 4, 16) == MicroBatchSize(2176, 1000)
-    assert largest_micro_batch(config, shape, 4, 4, 16) == MicroBatchSize(1088, 1000)
-    assert largest_micro_batch(config, shape, 1, 4, 16) == MicroBatchSize(272, 256)
-    assert largest_micro_batch(config, shape, 100, 4, 16) == MicroBatchSize(4096, 1000), "engine.micro_batch_tokens"
-    assert largest_micro_batch(config, shape, 8, 4, 5000) == MicroBatchSize(5064, 1000), (
-        "one response has a pass, whatever the bound"
-    )
+    layer = shape.activation_bytes(Precision(4, 4)) + 4 * 64  # attention's result once more
+    token, copy = 3 * layer + 8 * 64, 3 * 4 * 4 * 64  # a copy has queries, keys, values and that result
+    group = 272 + 3 * 16 * copy / token
+
+    def largest(problems: int, prompt: int = 16) -> tuple[float, float]:
+        size = largest_micro_batch(config, shape, problems, 4, prompt)
+        return size.tokens, size.predicted
+
+    assert largest(8) == pytest.approx((8 * group, 1000))
+    assert largest(1) == pytest.approx((group, 256))
+    assert largest(100) == (4096, 1000), "engine.micro_batch_tokens"
+    assert largest(8, prompt=5000) == (5064, 1000), "one response has a pass, whatever the bound"
     found = estimate_trial_resources(config, longest_prompt=16)
     assert found.memory.sampler == 8 * 4 * 80 * shape.cache_bytes(4)
     assert found.memory.logits == 1000 * shape.vocab_size * LOGITS_BYTES + 4 * shape.vocab_size * shape.hidden_size
-    in_rows = (4 * 80 / 272 - 1) * 4 * 4 * 64  # queries, keys, values and states of the prompt's further copies
-    layer = shape.activation_bytes(4, 4) + in_rows + 4 * 64  # the states once more
-    assert found.memory.activations == pytest.approx(1088 * (3 * layer + 8 * 64))
+    assert found.memory.activations == pytest.approx(4 * (272 * token + 3 * 16 * copy))
     allowed = estimate_trial_resources(config)
     assert (found.prompt_tokens, allowed.prompt_tokens) == (16, 256 - 64)
     assert found.memory.peak < allowed.memory.peak
@@ -360,14 +364,20 @@ def test_a_process_counts_on_a_cpu_and_so_does_a_generator_s_copy() -> None:
     assert estimate_trial_resources(scale("small")).memory.process == 0
 
 
-def test_shared_prompt_is_counted_once() -> None:
-    """Prompts of 64 tokens with 4 responses of 16 are 4 * 80 tokens by themselves, and 128 behind one copy."""
-    config = compose(["rollout.prompts_per_step=8", "rollout.max_response_length=16", "rollout.n=4"])
+def test_a_shared_prompt_counts_once_and_its_copies_in_part_on_every_device() -> None:
+    """Prompts of 64 tokens with 4 responses of 16 are 4 * 80 tokens by themselves, and 128 with 3 * 64 copies."""
+    config = compose(["rollout.prompts_per_step=8", "rollout.max_response_length=16", "engine.dtype=bfloat16"])
     shape = read_decoder_shape(config.model)
-    assert largest_micro_batch(config, shape, 8, 4, 64) == MicroBatchSize(8 * 128, 512)
-    on_a_gpu = replace(config, resources=replace(config.resources, gpus=1))
-    assert largest_micro_batch(on_a_gpu, shape, 8, 4, 64) == MicroBatchSize(8 * 320, 512), (
-        "where flash attention may pack"
+    shared = largest_micro_batch(config, shape, 8, 4, 64)
+    assert shared.copies == 8 * 3 * 64
+    assert 8 * 128 + shared.copies / 10 < shared.tokens < 8 * 128 + shared.copies / 5
+    on_a_gpu = with_settings(config, {"resources.gpus": 1, "engine.attention": Attention.sdpa})
+    assert largest_micro_batch(on_a_gpu, shape, 8, 4, 64) == shared
+    packed = with_settings(on_a_gpu, {"engine.attention": Attention.flash})
+    other_family = replace(shape, shares_prompts=False)
+    unshared = MicroBatchSize(8 * 320, 512, copies=0)
+    assert (
+        largest_micro_batch(packed, shape, 8, 4, 64) == largest_micro_batch(config, other_family, 8, 4, 64) == unshared
     )
 
 

@@ -28,7 +28,12 @@ def count_trained_tokens(*settings: str, shares_prompts: bool = True) -> float:
 
 def test_a_shared_prompt_counts_once_for_its_group() -> None:
     assert count_trained_tokens() == 64 * (80 + 8 * 100)
-    assert count_trained_tokens("engine.micro_batch_tokens=480") == 128 * (80 + 4 * 100)
+    in_fours = 128 * (80 + 4 * 100)  # the three copies of a prompt take between 1 and 20 tokens of the budget
+    assert (
+        count_trained_tokens("engine.micro_batch_tokens=500")
+        < in_fours
+        < count_trained_tokens("engine.micro_batch_tokens=481")
+    )
     assert count_trained_tokens("engine.attention=flash") == count_trained_tokens(shares_prompts=False) == 512 * 180
 
 

@@ -31,7 +31,10 @@ LLAMA_8B = f"model.path={MODELS / 'llama_8b'}"
 
 
 def trl(model: str) -> list[str]:
-    """Four responses of up to 1,024 tokens to one prompt of up to 2,048, whose logits are all in memory at once."""
+    """Four responses of up to 1,024 tokens to one prompt of up to 2,048, whose logits are all in memory at once.
+
+    Each has its own prompt.
+    """
     passes = [
         "engine.gradient_checkpointing=false",
         "engine.micro_batch_tokens=12288",
@@ -39,7 +42,7 @@ def trl(model: str) -> list[str]:
     ]
     size = ["rollout.n=4", "rollout.prompts_per_step=1", "rollout.max_prompt_length=2048", "trainer.updates_per_step=1"]
     sampler = ["rollout=transformers", "rollout.sleep=false", "resources.accelerator=a100-80gb"]
-    return ["scale=one_gpu", f"model.path={MODELS / model}", *passes, *size, *sampler]
+    return ["scale=one_gpu", f"model.path={MODELS / model}", "engine.attention=flash", *passes, *size, *sampler]
 
 
 @dataclass(frozen=True)

@@ -24,11 +24,12 @@ from minrl.trainer.models.attention import configure_attention
 from minrl.trainer.models.build import load_hf_config
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 from minrl.trainer.models.lora import add_lora_adapters
+from minrl.trainer.models.prompt_sharing import count_stored_tokens
 from minrl.trainer.rollout import Problem, Rollout, Scores
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.fitting import with_settings
-from minrl.trainer.trial.forecast.memory import GIB
-from minrl.trainer.trial.forecast.shapes import find_shipped_config_file
+from minrl.trainer.trial.forecast.memory import GIB, forecast_stored_bytes
+from minrl.trainer.trial.forecast.shapes import find_shipped_config_file, read_decoder_shape
 
 pytestmark = pytest.mark.long
 
@@ -113,8 +114,10 @@ def trace_and_forecast(config, prompt_length, n):
     one_gpu = {"engine.backend": EngineBackend.torch, "engine.ranks": 1, "engine.dtype": Dtype.bfloat16}
     config = with_settings(config, one_gpu)
     budget = config.engine.micro_batch_tokens
-    prompts = math.ceil(budget / (prompt_length + n * config.rollout.max_response_length))
-    lengths = [(budget // prompts - prompt_length) // n] * n
+    copy_weight = forecast_stored_bytes(config, read_decoder_shape(config.model)).copy_weight
+    with_copies = math.ceil(count_stored_tokens(prompt_length, n * prompt_length, copy_weight))
+    prompts = math.ceil(budget / (with_copies + n * config.rollout.max_response_length))
+    lengths = [(budget // prompts - with_copies) // n] * n
     with FakeTensorMode(allow_non_fake_inputs=True), Storages() as storages:
         engine = engine_of(config)
         update(engine, config, 1, prompt_length, [8])  # creates the optimizer's state
@@ -144,3 +147,17 @@ def test_the_forecast_holds_with_the_recomputation_that_a_trial_chooses(scale):
     config = config_from_init(scale, "grpo")
     traced, forecast = max(trace_and_forecast(config, length, config.rollout.n) for length in (16, LONG_PROMPT))
     assert traced <= forecast <= 8 / 7 * traced
+
+
+@pytest.mark.thorough
+def test_the_forecast_holds_with_long_prompts_and_short_responses():
+    """Most of attention's rows are then copies. With recomputation, their gradients are a large part of the peak."""
+    settings = ["model.lora_rank=32", "rollout.n=16", "engine.fit_to_gpu=false", "engine.dtype=bfloat16"]
+    config = compose(["scale=one_gpu", *settings])
+    with FakeTensorMode(allow_non_fake_inputs=True), Storages() as storages:
+        engine = engine_of(config)
+        update(engine, config, 1, 8, [8])
+        update(engine, config, 12, LONG_PROMPT, [20] * 16)
+    traced, forecast = storages.peak / GIB, replace(estimate_trial_resources(config).memory, sampler=0.0).peak / GIB
+    print(f"traced {traced:.2f} GiB, forecast {forecast:.2f} GiB")
+    assert traced <= forecast
