@@ -23,6 +23,7 @@ from minrl.core.values import join_truncated
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.dependencies import FILE_KEY_PREFIX, hash_parameter_files, loaded_custom_modules
 from minrl.trainer.custom_code.loading import import_custom_object
+from minrl.trainer.custom_code.stop_signals import let_children_be_terminated
 from minrl.trainer.custom_code.trial_hashes import has_custom_code, list_custom_code_settings
 
 VariableSnapshot = dict[str, object]  # a summary of each variable's value, by its name with the module
@@ -52,6 +53,7 @@ def reset_custom_modules(config: TrialConfig, force: bool = False) -> None:
     """
     if not has_custom_code(config):
         return
+    let_children_be_terminated()
     with suppress(ConfigError):
         _set_global_seed(0)
         modules = loaded_custom_modules(config)

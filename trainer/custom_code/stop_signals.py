@@ -7,11 +7,14 @@ The rule: once this process has received a stop signal, it uses no new result of
 `track_custom_results`. Call `confirm_custom_results` before a result changes the weights or is written to a file.
 """
 
+import os
 import signal
+import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import cache
 
 from minrl.core.errors import ConfigError, ServiceError
 from minrl.core.package import own_module
@@ -44,6 +47,37 @@ def record_stop_signal(*_: object) -> None:
 def forget_stop_signal() -> None:
     """Call it when the trial has ended, if this process may run another one."""
     _state.has_signal, _state.unconfirmed_at = False, None
+
+
+def let_children_be_terminated() -> None:
+    """Lets SIGTERM end the processes that custom code starts. `terminate` and `multiprocessing.Pool` rely on that.
+
+    Otherwise they inherit the blocked signal of a Ray worker, and a fork inherits the trial's handler.
+    """
+    is_blocked = signal.SIGTERM in signal.pthread_sigmask(signal.SIG_BLOCK, ())
+    if is_blocked and threading.current_thread() is threading.main_thread():
+        signal.signal(signal.SIGTERM, record_stop_signal)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+    _reset_handler_in_forks()
+
+
+@cache
+def _reset_handler_in_forks() -> None:
+    """The signal is blocked meanwhile, because a new fork would lose it."""
+    masks = threading.local()
+
+    def block() -> None:
+        masks.previous = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+
+    def restore() -> None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, masks.previous)
+
+    def reset_and_restore() -> None:
+        if own_module(getattr(signal.getsignal(signal.SIGTERM), "__module__", None) or ""):
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        restore()
+
+    os.register_at_fork(before=block, after_in_parent=restore, after_in_child=reset_and_restore)
 
 
 def has_custom_grading(task: object, config: TaskConfig) -> bool:
@@ -84,8 +118,8 @@ def confirm_custom_results() -> None:
 def raise_after_stop_signal() -> None:
     """Raises `StopSignalInterrupt` if this process has received a stop signal.
 
-    Ray's workers block these signals, so there they stay pending. That does not protect the workers' children: dash,
-    which runs ``shell=True`` on Debian and Ubuntu, unblocks all signals.
+    Ray's workers block these signals, so there they may stay pending. That does not protect the workers' children:
+    dash, which runs ``shell=True`` on Debian and Ubuntu, unblocks all signals.
     """
     if _state.has_signal or not signal.sigpending().isdisjoint(STOP_SIGNALS):
         raise StopSignalInterrupt("a stop signal may have ended processes of custom code, so its results are dropped")

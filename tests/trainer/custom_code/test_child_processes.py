@@ -193,6 +193,27 @@ def test_the_origin_gets_the_version_of_each_file_that_a_child_has_read():
     assert [name for name in versions if versions[name] != read_file_version(name)] == ["edited.txt"]
 
 
+def test_custom_code_can_terminate_its_children_in_a_worker_of_ray():
+    worker = """
+import multiprocessing, signal, subprocess, time
+from minrl.trainer.custom_code import stop_signals
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+stop_signals.let_children_be_terminated()
+for method in ("fork", "spawn", "forkserver"):
+    child = multiprocessing.get_context(method).Process(target=time.sleep, args=(10,))
+    child.start(), child.terminate(), child.join()
+    print(child.exitcode)
+child = subprocess.Popen(["sleep", "10"])
+print(child.terminate() or child.wait())
+signal.raise_signal(signal.SIGTERM)
+try:
+    stop_signals.raise_after_stop_signal()
+except stop_signals.StopSignalInterrupt:
+    print("noticed")
+"""
+    assert python("-c", worker).split() == ["-15"] * 4 + ["noticed"]
+
+
 def test_no_copy_stays_in_the_temporary_folder(tmp_path, monkeypatch):
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
