@@ -367,7 +367,9 @@ def _list_open_edits(
     """Only edits of files that a trial is known to have read. A file that is gone contradicts no result."""
     ids_by_edit = defaultdict(list)
     for entry, now in zip(kept, present, strict=True):
-        for name in () if entry.origin.is_whole_project else differing[entry.trial.directory]:
+        if entry.origin.is_whole_project:
+            continue
+        for name in differing[entry.trial.directory]:
             if name in now.files and (version := now.files[name][0][1]) != ABSENT:
                 ids_by_edit[name, version].append(entry.trial.identity.trial_id)
     return [OpenEdit(name, version, tuple(ids)) for (name, version), ids in sorted(ids_by_edit.items())]
