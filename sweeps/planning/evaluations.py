@@ -24,7 +24,7 @@ from minrl.trainer.config.compose import override_key
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import Task
-from minrl.trainer.data.lookalikes import find_lookalikes
+from minrl.trainer.data.copies import select_trained_problems
 from minrl.trainer.evaluation.named import FINAL_SETTINGS, NamedEvaluation, apply_evaluation_settings, list_task_modules
 from minrl.trainer.evaluation.settings import PHRASING_PARAMS, is_dataset_task, list_modules_in_overrides
 from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, RESTORED_FROM_KEY, TrialRecord
@@ -178,7 +178,7 @@ def _find_trained_problems(trained: TaskConfig, evaluated: TaskConfig) -> set[st
 
     Problems that `trained` holds out itself stay. Raises `ConfigError` if none would be left.
     """
-    # The same question with another instruction still counts as the same.
+    # With the same phrasing, a question is also found if the two sets disagree about its answer.
     if trained.name == evaluated.name or (is_dataset_task(trained) and is_dataset_task(evaluated)):
         phrasing = {key: evaluated.params[key] for key in PHRASING_PARAMS if key in evaluated.params}
         trained = replace(trained, params={**trained.params, **phrasing})
@@ -188,7 +188,9 @@ def _find_trained_problems(trained: TaskConfig, evaluated: TaskConfig) -> set[st
         problems = task.heldout()
     with open_task(trained) as task:
         held_out = {problem.asked for problem in task.heldout()}
-        leaked = find_lookalikes([problem for problem in problems if problem.asked not in held_out], task.train())
+        leaked = [
+            problem for problem in select_trained_problems(task.train(), problems) if problem.asked not in held_out
+        ]
     if len(leaked) == len(problems):
         raise ConfigError(f"all {len(problems)} of its questions are in the training set: use other held-out problems")
     return {problem.id for problem in leaked}

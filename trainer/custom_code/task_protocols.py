@@ -1,6 +1,6 @@
 """The methods that a task must have, and those that it may have."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Protocol, runtime_checkable
 
 from minrl.trainer.custom_code.signatures import read_signature
@@ -107,7 +107,7 @@ class CleaningTask(Protocol):
 
     def data_notes(self) -> list[str]: ...
 
-    def list_left_out_lookalikes(self) -> list[str]: ...
+    def list_left_out_lookalikes(self) -> Mapping[str, object]: ...
 
 
 @runtime_checkable

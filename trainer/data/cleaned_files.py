@@ -19,13 +19,13 @@ from minrl.trainer.data.cleaning.counts import (
     CleaningLog,
     describe_example_row,
 )
+from minrl.trainer.data.cleaning.duplicates import join_messages
 from minrl.trainer.data.cleaning.filters import (
     clean_problems,
     describe_frequent_words,
     describe_kept_duplicates,
     drop_duplicates,
 )
-from minrl.trainer.data.cleaning.matching import join_messages
 from minrl.trainer.data.cleaning.reference_checker import ReferenceChecker, read_checker_versions
 from minrl.trainer.data.files import DataFile, drop_exact_duplicates
 from minrl.trainer.data.prepared import PreparedProblem

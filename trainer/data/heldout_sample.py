@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from minrl.core.seeds import derive_seed
 from minrl.trainer.custom_code.task_protocols import CleaningTask, Task
+from minrl.trainer.data.copies import find_split_copies
 from minrl.trainer.data.lookalikes import hold_out_lookalikes
 from minrl.trainer.rollout import Problem
 
@@ -34,14 +35,21 @@ def split_train_eval(task: Task, tuning: bool = False) -> tuple[Sequence[Problem
     With `tuning`, the latter are a fixed sample of the training problems, and not trained on. So settings are chosen
     without the held-out problems. They are as many as are held out, but at most a quarter of the training problems.
     """
-    train, heldout = task.train(), task.heldout()
     if not tuning:
-        return train, heldout
+        return task.train(), task.heldout()
+    train, tuning_set, copies = split_for_tuning(task)
+    return [problem for problem in train if problem.id not in copies], tuning_set
+
+
+def split_for_tuning(task: Task) -> tuple[list[Problem], list[Problem], set[str]]:
+    """The other training problems, the tuning set, and the ids of the former that copy one of the latter."""
+    train, heldout = task.train(), task.heldout()
     tuning_set = select_fixed_sample(train, max(1, min(len(heldout), len(train) // 4)))
     if isinstance(task, CleaningTask):
         tuning_set = hold_out_lookalikes(train, tuning_set)
     tuning_prompts = {problem.asked for problem in tuning_set}
-    return [problem for problem in train if problem.asked not in tuning_prompts], tuning_set
+    others = [problem for problem in train if problem.asked not in tuning_prompts]
+    return others, tuning_set, set(find_split_copies(others, tuning_set) if isinstance(task, CleaningTask) else ())
 
 
 def list_eval_problems(task: Task, tuning: bool = False) -> Sequence[Problem]:

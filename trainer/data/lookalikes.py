@@ -5,17 +5,12 @@ import unicodedata
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from minrl.core.seeds import derive_seed
+from minrl.trainer.data.copies import normalize_question
 from minrl.trainer.rewards.answers.canonical import canonicalize_answer
 from minrl.trainer.rollout import Problem
 
 MAX_FINAL_ANSWER_CHARS = 20  # longer references may be solutions, which differ even for one problem
-_MARKUP = re.compile(r"\\(?:(?:left|right|displaystyle|quad|qquad)(?![a-zA-Z])|[,;:! ()\[\]])|[\s$]")
 _DIGITS = re.compile(r"\d+")
-
-
-def normalize_question(text: str) -> str:
-    """The text in lower case, without spaces, dollar signs, and commands for spacing and size."""
-    return _MARKUP.sub("", unicodedata.normalize("NFKC", text)).casefold()
 
 
 def hold_out_lookalikes(problems: Sequence[Problem], sample: Sequence[Problem]) -> list[Problem]:
@@ -37,13 +32,6 @@ def hold_out_lookalikes(problems: Sequence[Problem], sample: Sequence[Problem]) 
         if len(held_out) < len(sampled):
             held_out.update(problem.asked for problem in group)
     return [problem for problem in problems if problem.asked in held_out]
-
-
-def find_lookalikes(problems: Sequence[Problem], others: Iterable[Problem]) -> list[Problem]:
-    """Those of `problems` whose question is among `others`, perhaps with other spacing, case or system message."""
-    digits = set(map(_join_digits, problems))
-    questions = {_normalize_messages(other) for other in others if _join_digits(other) in digits}
-    return [problem for problem in problems if _normalize_messages(problem) in questions]
 
 
 def _group_lookalikes(problems: Sequence[Problem], max_size: int) -> Iterator[list[Problem]]:

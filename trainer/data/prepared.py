@@ -145,15 +145,6 @@ def _parse_turns(text: str, row_label: str) -> tuple[Turn, ...]:
         ) from None
 
 
-def make_leak_keys(problem: PreparedProblem) -> tuple[object, object]:
-    """Returns two keys. A training problem leaks a held-out problem if they share one of them.
-
-    It has the same conversation then, and the same system message or the same answer.
-    """
-    conversation = (*problem.turns, problem.prompt)
-    return (conversation, SYSTEM_COLUMN, problem.system), (conversation, "answer", problem.answer)
-
-
 def dataset_sha256(path: Path) -> str | None:
     """The hash of a data file or of a prepared set; None if there is neither."""
     if path.is_file():

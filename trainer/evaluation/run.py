@@ -19,8 +19,8 @@ from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.custom_code.tools import find_episode_hook, load_tool_schemas
 from minrl.trainer.data.check import check_columns
+from minrl.trainer.data.copies import select_trained_problems
 from minrl.trainer.data.heldout_sample import select_fixed_sample
-from minrl.trainer.data.overlap import find_leaked_problems
 from minrl.trainer.evaluation.evaluated_model import (
     EvaluatedModel,
     find_owning_trial,
@@ -379,7 +379,7 @@ def _describe_training_overlap(
         check_recorded_code_allowed(trial_task, request.overrides, request.allowed_code)
         trained = load_task(trial_task)
         try:
-            shared = find_leaked_problems(trained.train(), problems)
+            shared = select_trained_problems(trained.train(), problems)
         finally:
             close_task(trained)
     except ConfigError as error:

@@ -24,10 +24,10 @@ from minrl.core.files import parse_user_path
 from minrl.core.seeds import derive_seed
 from minrl.core.values import pluralize
 from minrl.trainer.data.cleaned_files import clean_file, read_uncleaned
-from minrl.trainer.data.cleaning.matching import QuestionIndex
 from minrl.trainer.data.column_detection import describe_removed_requests, parse_messages, strip_format_instruction
 from minrl.trainer.data.column_report import ColumnReport, read_column_report
 from minrl.trainer.data.columns import TRAIN_SET_NAME, ColumnSettings, RowReader, assign_column_settings
+from minrl.trainer.data.copies import COPY_RULE, CopyKind, find_closest_copies, find_split_copies
 from minrl.trainer.data.extra_columns import (
     Example,
     HeldoutGroups,
@@ -142,7 +142,7 @@ class MathTask:
         self._tolerance, self._processes = tolerance, processes
         self._training: list[Problem] | None = None
         self._notes: list[str] = []
-        self._overlap: dict[str, bool] | None = None
+        self._overlap: dict[str, CopyKind] | None = None
         self._kept_rows: dict[str, tuple[Problem, DataSource, FileRow]] = {}  # with `keeps_rows`, by id
         self._references: dict[str, Reference] = {}  # of those rows, as the answer checker reads them
         self._prepared: dict[DataSource, list[PreparedProblem]] = {}
@@ -459,49 +459,57 @@ class MathTask:
         return cleaned.problems
 
     def _without_held_out(self) -> list[Problem]:
-        """The training problems without the held-out questions and their lookalikes."""
-        problems = self._problems(self._train, None)
-        left_out = set(self._find_overlap()) if self._eval else {problem.id for problem in self._held_back}
-        return [problem for problem in problems if problem.id not in left_out]
+        """The training problems without the held-out questions and their copies."""
+        left_out = set(self._find_copies()) | (set() if self._eval else {problem.id for problem in self._held_back})
+        return [problem for problem in self._problems(self._train, None) if problem.id not in left_out]
 
-    def list_left_out_lookalikes(self) -> list[str]:
-        """The ids of the training rows that are left out although they are no exact copies of held-out questions."""
-        if not self._eval or self._training_source in (None, *self._eval.values()):
-            return []
-        return [id for id, is_exact in self._find_overlap().items() if not is_exact]
-
-    def _find_overlap(self) -> dict[str, bool]:
-        """For each training row with a held-out question, by id, whether it is an exact copy.
-
-        Raises `ConfigError` for an exact copy in a prepared set, which was then prepared for other held-out sets.
-        """
-        if self._overlap is not None:
-            return self._overlap
-        train, overlap = self._train, dict[str, bool]()
-        is_published = train.is_prepared and (read_manifest(train.path) or {}).get("set") in PUBLISHED_DATASETS
-        sets = {
-            name: self._rows_to_compare(source, name)
-            for name, source in self._eval.items()
-            if not (is_published and was_excluded(source.path, train.path))  # a million questions would take a minute
-        }
-        if not sets:
+    def list_left_out_lookalikes(self) -> dict[str, CopyKind]:
+        """The training rows that are left out although they are no exact copies of held-out questions, by id."""
+        if self._training_source in (None, *self._eval.values()):
             return {}
-        index, counts = QuestionIndex(sets), Counter[tuple[str, bool]]()
-        for row in self._rows_to_compare(train, None):
-            exact = index.find_copy(row)
-            if (name := exact or index.find_lookalike(row)) is not None:
-                overlap[row.id] = exact is not None
-                counts[name, exact is not None] += 1
-        for (name, is_exact), count in counts.items():
-            if is_exact and train.is_prepared:
+        return {id: kind for id, kind in self._find_copies().items() if kind is not CopyKind.exact}
+
+    def _find_copies(self) -> dict[str, CopyKind]:
+        """The training rows with a held-out question, by id."""
+        if self._overlap is None:
+            self._overlap = self._find_copies_of_sets() if self._eval else self._find_copies_of_held_back()
+        return self._overlap
+
+    def _find_copies_of_held_back(self) -> dict[str, CopyKind]:
+        held_back = {problem.id for problem in self._held_back}
+        rows = self._rows_to_compare(self._train, None)
+        ids = find_split_copies(
+            [row for row in rows if row.id not in held_back], [row for row in rows if row.id in held_back]
+        )
+        if ids:
+            self._note_copies(DEFAULT_HELDOUT_NAME, CopyKind.wrapped, len(ids))
+        return dict.fromkeys(ids, CopyKind.wrapped)
+
+    def _find_copies_of_sets(self) -> dict[str, CopyKind]:
+        """Raises `ConfigError` for an exact copy in a prepared set, which was then prepared for other held-out sets."""
+        train = self._train
+        manifest = (read_manifest(train.path) or {}) if train.is_prepared else {}
+        is_checked = manifest.get("set") in PUBLISHED_DATASETS and manifest.get("copy_rule") == COPY_RULE
+        names = [
+            name
+            for name, source in self._eval.items()
+            if not (is_checked and was_excluded(source.path, train.path))  # a million questions would take a minute
+        ]
+        if not names:
+            return {}
+        rows = self._rows_to_compare(train, None)
+        copies = find_closest_copies(rows, [self._rows_to_compare(self._eval[name], name) for name in names])
+        for (name, kind), count in Counter((names[copy.heldout_set], copy.kind) for copy in copies).items():
+            if kind is CopyKind.exact and train.is_prepared:
                 raise ConfigError(
                     f"{count} questions of {name} are in the training set {train}: "
                     f"prepare it again with --exclude {self._eval[name]}"
                 )
-            spelling = "" if is_exact else " with other spacing, case or system message"
-            self._notes.append(f"{train}: left out, question of {name}{spelling}: {pluralize(count, 'row')}")
-        self._overlap = overlap
-        return overlap
+            self._note_copies(name, kind, count)
+        return {rows[copy.row].id: copy.kind for copy in copies}
+
+    def _note_copies(self, name: str, kind: CopyKind, count: int) -> None:
+        self._notes.append(f"{self._train}: left out, question of {name}{kind.value}: {pluralize(count, 'row')}")
 
     def _read(self, source: DataSource, split_set: str | None) -> list[Problem]:
         rows = self._rows(source)

@@ -93,7 +93,7 @@ def test_a_lookalike_of_a_held_out_problem_is_left_out(tmp_path, answer, kept):
     for source, *settings in ([train], ["whole"], [train, "task=data", REWARD]):
         task = load_task(configure(source, f"task.params.eval.quiz={quiz}", *settings).task)
         assert len(task.train()) == kept
-        assert task.list_left_out_lookalikes() == ([] if kept == 9 else ["own-3" if source == "whole" else "row-4"])
+        assert [*task.list_left_out_lookalikes()] == ([] if kept == 9 else ["own-3" if source == "whole" else "row-4"])
 
 
 @pytest.mark.parametrize(

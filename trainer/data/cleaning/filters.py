@@ -6,8 +6,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from minrl.core.values import pluralize
 from minrl.trainer.data.cleaning.counts import CleaningLog
-from minrl.trainer.data.cleaning.matching import QuestionIndex, group_duplicates
+from minrl.trainer.data.cleaning.duplicates import group_duplicates
 from minrl.trainer.data.cleaning.reference_checker import ReferenceChecker
+from minrl.trainer.data.copies import find_closest_copies
 from minrl.trainer.data.prepared import PreparedProblem
 
 # What datasets write if a row has no final answer, in lower case and without spaces or punctuation.
@@ -44,15 +45,12 @@ def drop_heldout_overlap(
     heldout_sets: Mapping[str, Sequence[PreparedProblem]],
     cleaning_log: CleaningLog,
 ) -> Iterator[PreparedProblem]:
-    """Leaves out the problems of the held-out sets, and their lookalikes. A reworded question is not found."""
-    overlap = cleaning_log.counts.overlap = dict.fromkeys(heldout_sets, 0)
-    held_out = QuestionIndex(heldout_sets)
-    for problem in problems:
-        name = held_out.find_copy(problem) or held_out.find_lookalike(problem)
-        if name is None:
-            yield problem
-        else:
-            overlap[name] += 1
+    """Leaves out the copies of held-out questions."""
+    names, rows = list(heldout_sets), list(problems)
+    copies = {copy.row: names[copy.heldout_set] for copy in find_closest_copies(rows, list(heldout_sets.values()))}
+    counts = Counter(copies.values())
+    cleaning_log.counts.overlap = {name: counts[name] for name in names}
+    return (row for index, row in enumerate(rows) if index not in copies)
 
 
 def drop_long_prompts(

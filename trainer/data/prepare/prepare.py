@@ -15,6 +15,7 @@ from minrl.core.notes import print_note_once
 from minrl.core.values import pluralize
 from minrl.trainer.config.hub import is_hub_name, is_in_hub_cache, why_not_on_hub
 from minrl.trainer.data.cleaning.counts import MAX_LOST_SHARE, CleaningLog, RowCounts
+from minrl.trainer.data.cleaning.duplicates import join_messages
 from minrl.trainer.data.cleaning.filters import (
     clean_problems,
     describe_frequent_words,
@@ -22,7 +23,6 @@ from minrl.trainer.data.cleaning.filters import (
     drop_heldout_overlap,
     drop_long_prompts,
 )
-from minrl.trainer.data.cleaning.matching import join_messages
 from minrl.trainer.data.cleaning.reference_checker import (
     MAX_TESTED_SHAPES,
     OnProgress,
@@ -37,6 +37,7 @@ from minrl.trainer.data.column_detection import (
     warn_if_total_row,
 )
 from minrl.trainer.data.columns import ColumnSettings
+from minrl.trainer.data.copies import COPY_RULE
 from minrl.trainer.data.files import is_raw_data_file, read_data_file
 from minrl.trainer.data.prepare.published_datasets import (
     CUSTOM_DATASET,
@@ -321,6 +322,7 @@ def _build_provenance(
         "tokenizer": request.tokenizer,
         "max_prompt_tokens": request.max_prompt_tokens,
         "excluded": {folder.name: dataset_sha256(folder) for folder in request.exclude},
+        "copy_rule": COPY_RULE,
         "judge": read_checker_versions(),
     }
 

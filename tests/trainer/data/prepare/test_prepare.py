@@ -18,7 +18,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.data.lookalikes import normalize_question
+from minrl.trainer.data.copies import normalize_question
 from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
 from minrl.trainer.data.prepare.published_datasets import CustomColumns
 from minrl.trainer.data.prepared import (
