@@ -28,7 +28,7 @@ from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.sweeps.planning.power.statements import CONTROL, load_paper_endpoints
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.required_passes import count_scored_problems
+from minrl.trainer.config.required_passes import count_scored_responses
 
 SCALES = ("paper_small", "paper_24gb", "paper_qwen_1_5b", "paper_qwen_7b", "paper_llama_3b")
 PAPER_STEPS = np.arange(301)
@@ -260,11 +260,11 @@ def _draw_metrics(
     sizes = np.array([SET_SIZES[name] for name in config.task.params["eval"]])
     final_responses = evaluation.final_k * len(sizes) ** 2 / (1 / sizes).sum()  # each set has the same weight
     curve_responses = evaluation.k * min(evaluation.problems, int(sizes.sum()))
-    scored_problems = count_scored_problems(rollout.score_problems, rollout.prompts_per_step)
-    scored_tokens = scored_problems * rollout.n * RESPONSE_TOKENS
-    training = sample_accuracy(
-        values_at_steps(true_curves.accuracy, steps) + seed_offset, rollout.prompts_per_step * rollout.n
+    responses = rollout.prompts_per_step * rollout.n
+    scored_tokens = (
+        count_scored_responses(rollout.score_problems, rollout.prompts_per_step, responses) * RESPONSE_TOKENS
     )
+    training = sample_accuracy(values_at_steps(true_curves.accuracy, steps) + seed_offset, responses)
     held_out = values_at_steps(true_curves.accuracy, evaluated) + seed_offset * (evaluated > 0)
     final = sample_accuracy(true_curves.final_accuracy + seed_offset, final_responses)
     kl = sample_level(true_curves.kl)

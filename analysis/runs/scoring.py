@@ -1,33 +1,41 @@
 """Describes on which responses entropy and KL were measured."""
 
-import math
-
+import numpy as np
 import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.core import keys
-from minrl.trainer.config.required_passes import count_scored_problems
+from minrl.trainer.config.required_passes import count_scored_problems, count_scored_responses
 
-_SCORED_KEY, _BATCH_KEY = "rollout.score_problems", "rollout.prompts_per_step"
+_SIZE_KEYS = ["rollout.score_problems", "rollout.prompts_per_step", "rollout.n"]
 
 
 def describe_scored_sample(runs: Runs) -> str:
-    """``KL was measured on a random sample of 16 of each step's 64 problems``; "" if no run took a sample."""
-    sizes = runs.runs.reindex(columns=[_SCORED_KEY, _BATCH_KEY]).apply(pd.to_numeric, errors="coerce").astype(float)
-    sizes[_SCORED_KEY] = [
-        math.nan if math.isnan(scored + batch) else count_scored_problems(scored, int(batch))
-        for scored, batch in sizes.to_numpy()
-    ]
-    sampled = sizes[sizes[_SCORED_KEY] < sizes[_BATCH_KEY]]
-    if sampled.empty:
+    """``KL was measured on a sample of 32 of each step's 256 responses``; "" if no run took a sample."""
+    sizes = runs.runs.reindex(columns=_SIZE_KEYS).apply(pd.to_numeric, errors="coerce").astype(float)
+    # Up to 0.9, the sample had whole groups, and runs logged no error of k1.
+    is_spread = np.isin(runs.logged_positions, runs.get_metric_arrays(keys.ROLLOUT_KL_K1_ERROR)[0])
+    described = [_describe_sample(*row, spread) for row, spread in zip(sizes.to_numpy(), is_spread, strict=True)]
+    samples = list(filter(None, described))
+    if not samples:
         return ""
-    scored, batch = (
-        " or ".join(f"{size:,.0f}" for size in sorted(set(sampled[name]))) for name in (_SCORED_KEY, _BATCH_KEY)
-    )
-    run_count = "" if len(sampled) == len(sizes) else f" in {len(sampled)} of {len(sizes)} runs"
+    run_count = "" if len(samples) == len(sizes) else f" in {len(samples)} of {len(sizes)} runs"
     entropy_errors = runs.get_metric_arrays(keys.ROLLOUT_ENTROPY_ERROR)[2]
     subject = "KL was" if len(entropy_errors) and not entropy_errors.any() else "Entropy and KL were"
-    return f"{subject} measured on a random sample of {scored} of each step's {batch} problems{run_count}"
+    return f"{subject} measured on {' or '.join(sorted(set(samples)))}{run_count}"
+
+
+def _describe_sample(setting: float, problems: float, n: float, is_spread: bool) -> str:
+    """The sample of one run; "" if it has measured all responses."""
+    if np.isnan(setting + problems):
+        return ""
+    if is_spread and not np.isnan(n):
+        scored, total = count_scored_responses(setting, int(problems), int(problems * n)), problems * n
+        text = f"a sample of {scored:,} of each step's {total:,.0f} responses"
+    else:
+        scored, total = count_scored_problems(setting, int(problems)), problems
+        text = f"a random sample of {scored:,} of each step's {total:,.0f} problems"
+    return text if scored < total else ""
 
 
 def list_scored_sample_notes(runs: Runs) -> list[str]:

@@ -9,7 +9,6 @@ overrides:
   - evaluation.final_k=16
   # These only save time.
   - rollout.resample_ahead=true
-  - rollout.score_problems=8
   - evaluation.score_problems=8
 variants:
   grpo: [algorithm=grpo]

@@ -14,7 +14,6 @@ overrides:
   - algorithm.kl_loss_coef=0
   - rollout.prompts_per_step=8
   - rollout.n=8
-  - rollout.score_problems=1
   - rollout.max_prompt_length=128
   - rollout.max_response_length=16
   - evaluation.every=20

@@ -12,7 +12,7 @@ from typing import Any
 # What the metrics of each section are measured on.
 SECTIONS = {
     "rollout": "All sampled responses of the step, before any filter. Compare variants by these. With "
-    "`rollout.score_problems`, KL comes from a random sample of the problems. So does entropy, "
+    "`rollout.score_problems`, KL is estimated from a sample of them. So is entropy, "
     "unless the sampler gives it.",
     "reward": "All sampled responses of the step, before any filter.",
     "group": "All groups of the step. A group has the `rollout.n` responses to one problem.",
@@ -44,7 +44,9 @@ ROLLOUT_KL_K3 = "rollout/kl_k3"
 """The same by another estimator, ref / pi - (log ref - log pi) - 1. Never negative; single tokens can cause spikes."""
 ROLLOUT_ENTROPY_ERROR = "rollout/entropy_error"
 """With `rollout.score_problems`: the standard error of `rollout/entropy` as an estimate of that of the whole batch.
-It is 0 if all responses were measured."""
+It is 0 if all responses were measured, and errs on the high side if the sample has one response of each problem."""
+ROLLOUT_KL_K1_ERROR = "rollout/kl_k1_error"
+"""The same for `rollout/kl_k1`."""
 ROLLOUT_KL_K3_ERROR = "rollout/kl_k3_error"
 """The same for `rollout/kl_k3`."""
 REWARD_MEAN = "reward/mean"

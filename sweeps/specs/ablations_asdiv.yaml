@@ -16,7 +16,6 @@ overrides:
   - rollout.prompts_per_step=12
   - rollout.max_prompt_length=128
   - rollout.max_response_length=16
-  - rollout.score_problems=null  # a sample of so few problems would give a noisy KL
   - optim.lr=1.5e-4
   - trainer.steps=24
   - trainer.checkpoint_every=4

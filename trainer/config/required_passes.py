@@ -5,6 +5,8 @@ import math
 from minrl.trainer.config.choices import Baseline, KlLossType, Normalize, Objective, Ratio, Rejected
 from minrl.trainer.config.schema import AlgorithmConfig, TrialConfig
 
+MIN_SCORED_RESPONSES = 16
+
 
 def uses_partial_scoring(config: TrialConfig) -> bool:
     """Whether the policy scores only what the loss and the metrics need. Otherwise it scores every response.
@@ -54,7 +56,13 @@ def reads_all_references(algorithm: AlgorithmConfig) -> bool:
 
 
 def count_scored_problems(score_problems: float | None, batch_size: int) -> int:
-    """The problems of a step on which KL is measured. score_problems: the value of `rollout.score_problems`."""
+    """The value of `rollout.score_problems` as a number of a step's problems."""
     if score_problems is None:
         return batch_size
     return math.ceil(score_problems * batch_size) if score_problems < 1 else min(int(score_problems), batch_size)
+
+
+def count_scored_responses(score_problems: float | None, num_problems: int, num_responses: int) -> int:
+    """The responses of a step on which KL is measured. They come from as many problems as possible."""
+    asked = math.ceil(count_scored_problems(score_problems, num_problems) * num_responses / num_problems)
+    return min(num_responses, max(MIN_SCORED_RESPONSES, asked))

@@ -253,8 +253,8 @@ class RolloutConfig:
     sleep: bool = field(default=False, metadata=OPERATIONAL)
     """vLLM: free that memory during training. It has no effect on a GPU that several trials share."""
     score_problems: int | float | None = 0.125
-    """Problems of a step on which KL is measured, chosen at random: a number, a share below 1, or null for all. The
-    other responses get only the forward passes that the method needs."""
+    """KL is measured on as many responses as this many problems have: a number, a share below 1, or null for all. They
+    are at least 16, and come from as many problems as possible. The others get only the passes that the loss needs."""
     resample_ahead: bool = False
     """Dynamic sampling asks for enough extra problems at once, by the share of groups that pass the filter.
     Otherwise each round asks for only as many as are missing."""

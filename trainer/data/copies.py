@@ -143,6 +143,8 @@ class _QuestionIndex:
         for problems in sets:
             template = find_template(list(map(_join_texts, problems)))
             self._questions += [parse_question(_join_texts(row), template, bool(row.answer)) for row in problems]
+        self._wholes = [" ".join(question.whole) for question in self._questions]
+        self._cores = [" ".join(question.core) for question in self._questions]
         self._by_letters, self._by_run, self._by_rarest_run = (defaultdict[object, list[int]](list) for _ in range(3))
         indices = [index for index in range(len(self._problems)) if index not in ignored]
         for index in indices:
@@ -172,10 +174,12 @@ class _QuestionIndex:
         return found
 
     def _find_overlapping(self, question: Question) -> set[int]:
-        """The problems that this row may contain, or that may contain its question."""
+        """The problems whose core is a part of this row's text, or whose text has its core."""
+        whole, core = " ".join(question.whole), " ".join(question.core)
         runs = self._by_rarest_run.keys() & chain(_iter_runs(question.whole), question.whole)
-        candidates = {index for run in runs for index in self._by_rarest_run[run]}
-        return candidates.union(self._by_run.get(self._find_rarest_run(question.core), ()))
+        inside = {index for run in runs for index in self._by_rarest_run[run] if self._cores[index] in whole}
+        around = self._by_run.get(self._find_rarest_run(question.core), ())
+        return inside | {index for index in around if core in self._wholes[index]}
 
     def _find_rarest_run(self, tokens: Sequence[str]) -> tuple[str, ...]:
         """The run that the fewest held-out problems have. It is empty if there is one that none has."""

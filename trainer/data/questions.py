@@ -14,6 +14,7 @@ MIN_EMBEDDED_TOKENS = 3  # a shorter question counts only as a sentence of its o
 LATEX_SPACING = r"\\(?:(?:left|right|displaystyle|quad|qquad)(?![a-zA-Z])|[,;:! ()\[\]])"
 _LATEX_SPACING = re.compile(LATEX_SPACING)
 _CHAT_MARK = re.compile(r"<\|[^<>\s]{1,40}\|>|</?[a-z_]{3,20}>|</?s>|\[/?INST\]")
+_MARKDOWN = re.compile(r"\*\*(?:(?<![\w)]..)|(?![\w(]))|###* ")  # but not the power in 2**3
 _SENTENCE_END = re.compile(r"(?<=[.?!:;])\s+|\n\s*|(?<=\u3002)|(?<=[\d$)}])\s+(?=[A-Z][a-z])")
 _CJK = "\u3040-\u9fff"  # scripts without spaces
 # Words, numbers and symbols. Punctuation is left out, except in a number or a factorial.
@@ -36,8 +37,9 @@ class Question(NamedTuple):
 
 
 def split_sentences(text: str) -> list[str]:
-    """The sentences, lines and labels of a text, in lower case, without LaTeX spacing and the marks of a chat."""
-    text = _CHAT_MARK.sub("\n", _LATEX_SPACING.sub(" ", unicodedata.normalize("NFKC", text)))
+    """The sentences, lines and labels of a text, in lower case, without LaTeX spacing, Markdown and chat marks."""
+    text = _LATEX_SPACING.sub(" ", unicodedata.normalize("NFKC", text))
+    text = _CHAT_MARK.sub("\n", _MARKDOWN.sub(" ", text))
     return [sentence.casefold() for sentence in _SENTENCE_END.split(text.strip()) if sentence]
 
 
@@ -59,8 +61,8 @@ def parse_question(text: str, template: Collection[str], has_answer: bool) -> Qu
     ]
     if len(kept) in (0, len(sentences)):
         return Question(sentences, whole, whole, whole)
-    if not any(sentences[index].endswith("?") for index in kept):  # "How many are left?" may end every row
-        kept += [index for index in range(kept[-1], len(sentences)) if sentences[index].endswith("?")][:1]
+    if not any("?" in sentences[index] for index in kept):  # "How many are left?" may end every row
+        kept += [index for index in range(kept[-1], len(sentences)) if "?" in sentences[index]][:1]
     core = _tokenize(sentences[kept[0] : kept[-1] + 1])
     return Question(sentences, whole, core, _tokenize([sentences[index] for index in kept]))
 
@@ -68,7 +70,7 @@ def parse_question(text: str, template: Collection[str], has_answer: bool) -> Qu
 def contains_question(row: Question, other: Question) -> bool:
     """Whether the row has the other's core, and not as a part of a longer formula or list of numbers."""
     tokens, question = row.whole, other.core
-    if not question or " ".join(question) not in " ".join(tokens):
+    if not question:
         return False
     ends = set(accumulate((len(_tokenize([sentence])) for sentence in row.sentences), initial=0))
 
@@ -92,4 +94,4 @@ def _is_instruction(sentence: str) -> bool:
 
 def _is_word(token: str) -> bool:
     """Whether it is no number, symbol or variable."""
-    return token.isalpha() and (len(token) > 1 or token >= _CJK[0])
+    return token.isalpha() and (len(token) > 1 or token in ("a", "i") or token >= _CJK[0])

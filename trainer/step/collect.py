@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from functools import cached_property, partial
+from functools import partial
 from itertools import accumulate, chain, islice
 from typing import cast
 
@@ -17,7 +17,13 @@ from minrl.trainer.algorithm.advantage import apply_random_rewards, depends_on_v
 from minrl.trainer.algorithm.custom_functions import load_advantage_function
 from minrl.trainer.config import AlgorithmConfig, TrialConfig, dynamic_sampling
 from minrl.trainer.config.choices import Baseline, GeneratorBackend, Rejected
-from minrl.trainer.config.required_passes import reads_all_references, uses_partial_scoring
+from minrl.trainer.config.required_passes import (
+    MIN_SCORED_RESPONSES,
+    count_scored_problems,
+    count_scored_responses,
+    reads_all_references,
+    uses_partial_scoring,
+)
 from minrl.trainer.config.sampling import GREEDY, SamplingOptions, train_sampling_options
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rewards.correctness import reject_guessed_verdicts
@@ -26,7 +32,8 @@ from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Scoring, is_s
 from minrl.trainer.sampling.multi_turn.branches import ParentEpisodeIndex
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.deferred_reference import defer_references
-from minrl.trainer.step.partial_scoring import add_policy_scores, score_metric_problems, select_metric_problems
+from minrl.trainer.step.metric_sample import list_sample_rows, select_metric_sample, shuffle_problems
+from minrl.trainer.step.partial_scoring import add_policy_scores, score_metric_rows
 from minrl.trainer.step.response import Response, build_responses, responses_to_partial_scores, responses_to_scores
 from minrl.trainer.step.saved_groups import SavedGroups
 from minrl.trainer.step.sync_check import check_sampler_sync
@@ -228,11 +235,13 @@ class RolloutCollector:
             or config.algorithm.tis_clip
         ):
             return None
-        return replace(train_sampling_options(config), logprobs_of=self._metric_problem_ids)
-
-    @cached_property
-    def _metric_problem_ids(self) -> frozenset[str]:
-        return select_metric_problems(self._components.order.batch(self.number), self._config, self.number)
+        problems, setting = self._components.order.batch(self.number), config.rollout.score_problems
+        if count_scored_responses(setting, len(problems), len(problems) * config.rollout.n) > len(problems):
+            count = len(problems)  # `select_metric_sample` then looks for unlikely tokens
+        else:
+            count = max(MIN_SCORED_RESPONSES, count_scored_problems(setting, len(problems)))
+        ids = frozenset(problems[index].id for index in shuffle_problems(problems, config, self.number)[:count])
+        return replace(train_sampling_options(config), logprobs_of=ids)
 
     def grade_rollouts(self, sampled: Sequence[Sequence[Rollout]]) -> list[Group]:
         if self._scores_during_grading:
@@ -246,11 +255,10 @@ class RolloutCollector:
     def _grade_and_score_batch(self, sampled: Sequence[Sequence[Rollout]]) -> list[Group]:
         """Scores the step's batch for its metrics while the answers are checked. Extra problems may follow it."""
         self._scores_during_grading = False
-        batch = [rollout for group in sampled[: self._config.rollout.prompts_per_step] for rollout in group]
 
         def score_batch() -> float:
             start = time.perf_counter()
-            self._batch_scores = score_metric_problems(self._components.engine, batch, self._metric_problem_ids)
+            self._batch_scores = self._score_for_metrics(sampled[: self._config.rollout.prompts_per_step])
             return time.perf_counter() - start
 
         with self.timer("verify"):
@@ -300,7 +308,7 @@ class RolloutCollector:
                 scores = training_scores = self._batch_scores
                 self._batch_scores = None
             else:
-                scores = training_scores = self._score_rollouts(rollouts)
+                scores = training_scores = self._score_groups([group.rollouts for group in groups])
             if frozen is not None and has_moved_reference:
                 training_scores = replace(scores, ref_logprobs=frozen.score("reference", rollouts)[0])
             responses = build_responses(
@@ -315,15 +323,20 @@ class RolloutCollector:
         self.saved_groups.add(responses)
         return responses, scores
 
-    def _score_rollouts(self, rollouts: Sequence[Rollout]) -> Scores:
+    def _score_groups(self, groups: Sequence[Sequence[Rollout]]) -> Scores:
         """A step function begins with the passes of minrl's own step, so an equal function gives equal curves."""
-        engine = self._components.engine
+        engine, rollouts = self._components.engine, list(chain.from_iterable(groups))
         if self._config.rollout.score_problems is None or reads_all_references(self._config.algorithm):
             return engine.score(rollouts)
         if self._config.algorithm.baseline is Baseline.critic:  # its values come with the policy's scores
             return engine.score(rollouts, Scoring.policy)
-        scores = score_metric_problems(engine, rollouts, self._metric_problem_ids)
+        scores = self._score_for_metrics(groups)
         return scores if self.scores_partially else add_policy_scores(engine, rollouts, scores)
+
+    def _score_for_metrics(self, groups: Sequence[Sequence[Rollout]]) -> Scores:
+        """Only the step's first responses have the sample. Later ones, such as replacements, get no pass here."""
+        sample = [] if self.measurable else select_metric_sample(groups, self._config, self.number)
+        return score_metric_rows(self._components.engine, list(chain.from_iterable(groups)), list_sample_rows(sample))
 
     def collect_scores(self, responses: Sequence[Response], algorithm: AlgorithmConfig) -> Scores:
         if self.scores_partially:

@@ -1,43 +1,33 @@
 """A step scores only what its metrics and its loss need, unless `rollout.score_problems` is null.
 
-Metrics need both models on a random sample of the problems. The loss needs scores only for responses with a gradient,
-and the first update computes its own old log-probabilities. An empty tensor stands for a score that is left out, and
-a metric that would need it is not logged. See also `trainer.config.required_passes`.
+Metrics need both models on a sample of the responses (`trainer.step.metric_sample`). The loss needs scores only for
+responses with a gradient, and the first update computes its own old log-probabilities. An empty tensor stands for a
+score that is left out, and a metric that would need it is not logged. See also `trainer.config.required_passes`.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 import torch
 from torch import Tensor
 
 from minrl.core import keys
-from minrl.core.seeds import derive_seed
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample, find_rows_with_gradient
-from minrl.trainer.config import AlgorithmConfig, TrialConfig
+from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.required_passes import (
-    count_scored_problems,
     needs_old_logprobs,
     needs_reference_model,
     reads_all_references,
 )
 from minrl.trainer.engines import Engine
-from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Scoring, is_scored
+from minrl.trainer.rollout import Rollout, Scores, Scoring, is_scored
 
 RATIO_METRICS = (keys.ACTOR_PPO_KL, keys.ACTOR_RATIO_MAX, keys.ACTOR_RATIO_MIN)
 KEPT_SAMPLE_METRICS = (keys.TRAINED_ENTROPY, keys.ACTOR_TIS_CLIPFRAC)  # they also cover responses without a gradient
 
 
-def select_metric_problems(problems: Sequence[Problem], config: TrialConfig, step: int) -> frozenset[str]:
-    """The ids of the problems for entropy and KL. The choice depends only on the seed, the step and the ids."""
-    ids = {problem.id for problem in problems}
-    in_random_order = sorted(ids, key=lambda name: derive_seed(config.seed, "measure", step, name))
-    return frozenset(in_random_order[: count_scored_problems(config.rollout.score_problems, len(problems))])
-
-
-def score_metric_problems(engine: Engine, rollouts: Sequence[Rollout], problem_ids: Collection[str]) -> Scores:
-    """Scores the responses to `problem_ids`. The rows of other responses have the sampler's values, or are empty."""
-    rows = [row for row, rollout in enumerate(rollouts) if rollout.problem.id in problem_ids]
+def score_metric_rows(engine: Engine, rollouts: Sequence[Rollout], rows: Sequence[int]) -> Scores:
+    """Scores the responses in `rows`. The other rows have the sampler's values, or are empty."""
     logprobs = [_exact_scores_or_empty(rollout, rollout.logprobs) for rollout in rollouts]
     entropies = [_exact_scores_or_empty(rollout, rollout.entropies) for rollout in rollouts]
     references = [torch.empty(0) for _ in rollouts]
@@ -65,13 +55,11 @@ def add_policy_scores(engine: Engine, rollouts: Sequence[Rollout], scores: Score
 
 
 def add_references_for_metrics(
-    engine: Engine, groups: Sequence[Group], problem_ids: Collection[str], scores: Scores
+    engine: Engine, rollouts: Sequence[Rollout], rows: Iterable[int], scores: Scores
 ) -> Scores:
-    """Adds the base model's scores of the responses to `problem_ids`, where the method did not need them."""
-    rollouts = [rollout for group in groups for rollout in group.rollouts]
+    """Adds the base model's scores of the responses in `rows`, where the method did not need them."""
     references = list(scores.ref_logprobs)
-    in_sample = {row: rollout for row, rollout in enumerate(rollouts) if rollout.problem.id in problem_ids}
-    _fill_missing_scores(references, in_sample, engine, Scoring.reference)
+    _fill_missing_scores(references, {row: rollouts[row] for row in rows}, engine, Scoring.reference)
     return replace(scores, ref_logprobs=references)
 
 

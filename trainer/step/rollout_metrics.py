@@ -5,9 +5,8 @@ responses is a fraction of that over all. So metrics over the kept samples would
 training.
 """
 
-import math
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 import torch
@@ -137,51 +136,6 @@ def _entropy_and_kl_metrics(scores: Scores) -> dict[str, float]:
         keys.ROLLOUT_KL_K1: stats.kl_k1,
         keys.ROLLOUT_KL_K3: stats.kl_k3,
     }
-
-
-def keep_scores_of_problems(problem_ids: Collection[str], groups: Sequence[Group], scores: Scores) -> Scores:
-    """Leaves out the scores of problems that are not in the sample, so that all variants measure the same ones.
-
-    Entropies that the sampler gives cost nothing in any variant, so all of them stay.
-    """
-    in_sample = [group.problem.id in problem_ids for group in groups for _ in group.rollouts]
-
-    def keep_selected(rows: Sequence[torch.Tensor]) -> list[torch.Tensor]:
-        return [row if is_in else torch.empty(0) for row, is_in in zip(rows, in_sample, strict=True)]
-
-    are_free = all(rollout.entropies is not None for group in groups for rollout in group.rollouts)
-    entropies = scores.entropies if are_free else keep_selected(scores.entropies)
-    return Scores(keep_selected(scores.logprobs), entropies, keep_selected(scores.ref_logprobs))
-
-
-def entropy_kl_standard_errors(groups: Sequence[Group], scores: Scores) -> dict[str, float]:
-    """The standard errors of entropy and KL over the scored groups, as estimates of those over all groups.
-
-    Each is a ratio of two sums over a sample of groups without replacement (Cochran, Sampling Techniques, 6.3).
-    """
-    tokens, entropies, kls = [], [], []
-    start = 0
-    for group in groups:
-        rows = range(start, start + len(group.rollouts))
-        start = rows.stop
-        if is_scored(scores.ref_logprobs[rows[0]]):
-            stats = compute_entropy_and_kl(scores, rows)
-            tokens.append(sum(len(rollout.response_ids) for rollout in group.rollouts) / len(rows))
-            entropies.append(stats.entropy)
-            kls.append(stats.kl_k3)
-    exact = {keys.ROLLOUT_ENTROPY_ERROR: 0.0} if all(map(is_scored, scores.entropies)) else {}
-    if len(tokens) < 2:
-        return exact
-    weights = torch.tensor(tokens, dtype=torch.float64) / _mean(tokens)
-    unscored_share = 1 - len(tokens) / len(groups)
-
-    def standard_error(means: list[float]) -> float:
-        values = torch.tensor(means, dtype=torch.float64)
-        residuals = weights * (values - (weights * values).mean())
-        return math.sqrt(unscored_share * residuals.var().item() / len(tokens))
-
-    errors = {keys.ROLLOUT_ENTROPY_ERROR: standard_error(entropies), keys.ROLLOUT_KL_K3_ERROR: standard_error(kls)}
-    return errors | exact
 
 
 def compute_advantage_metrics(

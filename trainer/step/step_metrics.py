@@ -15,15 +15,13 @@ from minrl.trainer.algorithm.kl_reward import compute_kl_penalties
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.records.samples import GroupRow
+from minrl.trainer.rollout import Scores
 from minrl.trainer.step.collect import MeasuredSamples, RolloutCollector
 from minrl.trainer.step.components import TrialComponents
-from minrl.trainer.step.partial_scoring import add_references_for_metrics, select_metric_problems
+from minrl.trainer.step.metric_sample import estimate_entropy_and_kl, list_sample_rows, select_metric_sample
+from minrl.trainer.step.partial_scoring import add_references_for_metrics
 from minrl.trainer.step.response import Response
-from minrl.trainer.step.rollout_metrics import (
-    compute_rollout_metrics,
-    entropy_kl_standard_errors,
-    keep_scores_of_problems,
-)
+from minrl.trainer.step.rollout_metrics import compute_rollout_metrics
 from minrl.trainer.step.step_checks import StepChecker
 
 _REDUCERS: Mapping[str, Callable[[Sequence[float]], float]] = {keys.ACTOR_RATIO_MAX: max, keys.ACTOR_RATIO_MIN: min}
@@ -110,14 +108,17 @@ class StepTracker:
             return dict(
                 compute_rollout_metrics(groups, self._collect_trained_advantages(measured), measured.scores, limit)
             )
-        sample = select_metric_problems([group.problem for group in groups], config, self.collector.number)
+        by_group = [group.rollouts for group in groups]
+        rollouts = [rollout for group in by_group for rollout in group]
+        sample = select_metric_sample(by_group, config, self.collector.number)
         has_penalties = self.assigned_with is not None and self.assigned_with.kl_reward_coef != 0
-        needed = {group.problem.id for group in groups} if has_penalties else sample
-        scores = add_references_for_metrics(self._components.engine, groups, needed, measured.scores)
-        measured, scores = replace(measured, scores=scores), keep_scores_of_problems(sample, groups, scores)
+        needed = range(len(rollouts)) if has_penalties else list_sample_rows(sample)
+        scores = add_references_for_metrics(self._components.engine, rollouts, needed, measured.scores)
+        advantages = self._collect_trained_advantages(replace(measured, scores=scores))
+        unscored = [torch.empty(0)] * len(rollouts)
         return {
-            **compute_rollout_metrics(groups, self._collect_trained_advantages(measured), scores, limit),
-            **entropy_kl_standard_errors(groups, scores),
+            **estimate_entropy_and_kl(by_group, sample, scores),
+            **compute_rollout_metrics(groups, advantages, Scores(unscored, unscored, unscored), limit),
         }
 
     def _collect_trained_advantages(self, measured: MeasuredSamples) -> list[GroupAdvantages]:

@@ -10,8 +10,8 @@ from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.data.heldout_sample import select_fixed_sample, split_train_eval
 from minrl.trainer.data.overlap import find_leaked_problems
 from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
-from minrl.trainer.data.prepared import read_prepared_dataset
-from minrl.trainer.records.content_hashes import hash_path_contents
+from minrl.trainer.data.prepared import PreparedProblem, dataset_sha256, read_prepared_dataset, write_prepared_dataset
+from minrl.trainer.records.content_hashes import hash_json, hash_path_contents
 from minrl.trainer.records.data_versions import has_trained_on_lookalikes
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.origin import Origin, start_histories, write_origin
@@ -167,3 +167,44 @@ def test_a_stored_trial_that_trained_on_lookalikes_is_recognized(tmp_path, quest
     for versions in (today, {"train.jsonl": hash_path_contents(train)[:VERSION_DIGITS]}):
         write_origin(TrialRecord(tmp_path), Origin(setup=start_histories(versions)))
         assert has_trained_on_lookalikes(tmp_path, config) == (has_leaked and versions is not today)
+
+
+def test_a_stored_trial_that_lacked_only_some_copies_is_recognized(tmp_path):
+    train = write_rows(tmp_path / "train.jsonl", sums(range(9)))
+    held = [{"question": "what is 3+1?", "answer": "4"}, {"question": "Quick! What is 5 + 1?", "answer": "6"}]
+    config = configure(train, f"task.params.eval.quiz={write_rows(tmp_path / 'quiz.jsonl', held)}")
+    for left_out, has_leaked in ((["row-4"], True), (["row-4", "row-6"], False)):
+        version = hash_json([hash_path_contents(train), left_out])[:VERSION_DIGITS]
+        write_origin(TrialRecord(tmp_path), Origin(setup=start_histories({"train.jsonl": version})))
+        assert has_trained_on_lookalikes(tmp_path, config) == has_leaked
+
+
+@pytest.mark.parametrize("tuning", [False, True])
+def test_a_split_leaves_out_copies_with_an_instruction(tmp_path, tuning):
+    forms = ["What is {}-1?", "What is {}-1? Be quick."]
+    rows = [{"question": form.format(n + 1), "answer": n} for n in range(50) for form in forms]
+    file = write_rows(tmp_path / "train.jsonl", rows)
+    settings = ["evaluation.tuning=true", f"task.params.eval.quiz={write_rows(tmp_path / 'q.jsonl', sums(range(9)))}"]
+    config = configure("train.jsonl", *settings * tuning)
+    train, held = split_train_eval(load_task(config.task), tuning)
+    assert {row.answer for row in train} == set(map(str, range(50))) - {row.answer for row in held}
+    assert not hash_path_contents(file).startswith(describe_setup_versions(config, tmp_path)["train.jsonl"])
+
+
+def test_every_way_leaves_out_copies_with_an_instruction(tmp_path):
+    rows = [{**row, "question": f"{row['question']} Be quick."} for row in sums(range(9))]
+    train, quiz = write_rows(tmp_path / "train.jsonl", rows), write_rows(tmp_path / "quiz.jsonl", sums([2, 3, 20]))
+    assert prepare_dataset(PrepareRequest("own", str(train), tmp_path / "ready", exclude=[quiz]))["problems"] == 7
+    prepare_dataset(PrepareRequest("own", str(train), tmp_path / "whole"))
+    for source, *settings in ([train], ["whole"], [train, "task=data", REWARD]):
+        task = load_task(configure(source, f"task.params.eval.quiz={quiz}", *settings).task)
+        assert [problem.answer for problem in task.train()] == list("1256789")
+        assert task.data_notes()[-1].endswith("question of quiz with other text around it: 2 rows")
+
+
+def test_a_published_set_that_an_earlier_rule_has_cleaned_is_checked_again(tmp_path):
+    quiz = write_rows(tmp_path / "quiz.jsonl", [{"question": "Quick! What is 5 + 1?", "answer": "6"}])
+    manifest = {"set": "numina_math", "excluded": {"quiz": dataset_sha256(tmp_path / "quiz.jsonl")}}
+    rows = [PreparedProblem(f"r{n}", f"What is {n} + 1?", str(n + 1), "sums", "easy") for n in range(9)]
+    write_prepared_dataset(tmp_path / "ready", rows, manifest)
+    assert [*load_task(configure("ready", f"task.params.eval.quiz={quiz}").task).list_left_out_lookalikes()] == ["r5"]

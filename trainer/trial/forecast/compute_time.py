@@ -22,7 +22,7 @@ from minrl.trainer.config.evaluation import (
 )
 from minrl.trainer.config.evaluation_steps import list_early_steps
 from minrl.trainer.config.required_passes import (
-    count_scored_problems,
+    count_scored_responses,
     needs_old_logprobs,
     needs_reference_model,
     reads_all_references,
@@ -207,7 +207,8 @@ def _count_eval_passes(config: TrialConfig) -> int:
 def _count_scoring_passes(config: TrialConfig, trained: float) -> float:
     """The forward passes before a step's updates, in units of the whole batch. Its share `trained` has a gradient."""
     rollout, algorithm = config.rollout, config.algorithm
-    measured = count_scored_problems(rollout.score_problems, rollout.prompts_per_step) / rollout.prompts_per_step
+    responses = rollout.prompts_per_step * rollout.n
+    measured = count_scored_responses(rollout.score_problems, rollout.prompts_per_step, responses) / responses
     if not uses_partial_scoring(config):
         replaced = 1 - ASSUMED_PASS_RATE if algorithm.rejected is Rejected.resample else 0.0
         reads_references = reads_all_references(algorithm) or needs_reference_model(algorithm)
