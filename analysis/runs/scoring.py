@@ -15,7 +15,10 @@ def describe_scored_sample(runs: Runs) -> str:
     sizes = runs.runs.reindex(columns=_SIZE_KEYS).apply(pd.to_numeric, errors="coerce").astype(float)
     # Up to 0.9, the sample had whole groups, and runs logged no error of k1.
     is_spread = np.isin(runs.logged_positions, runs.get_metric_arrays(keys.ROLLOUT_KL_K1_ERROR)[0])
-    described = [_describe_sample(*row, spread) for row, spread in zip(sizes.to_numpy(), is_spread, strict=True)]
+    described = [
+        _describe_sample(setting, problems, n, spread)
+        for (setting, problems, n), spread in zip(sizes.to_numpy(), is_spread, strict=True)
+    ]
     samples = list(filter(None, described))
     if not samples:
         return ""
