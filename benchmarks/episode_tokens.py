@@ -4,7 +4,7 @@
     python -m benchmarks.episode_tokens cache
 
 `stops` plays search episodes with SmolLM2-135M-Instruct, and then repeats their requests without the stop strings.
-`cache` plays 20 turns with vLLM and a tiny model, with and without the prefix cache.
+`cache` plays 20 turns with vLLM and a tiny model, with and without the prefix cache. vLLM needs a GPU.
 """
 
 import argparse
@@ -16,11 +16,11 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-import torch
 from transformers import StoppingCriteriaList
 
 from benchmarks.peer.tool_work import SearchTask, draw_words, write_scripted_model
 from minrl.trainer.config.compose import compose
+from minrl.trainer.config.device import pick_device
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.rollout import Episode, Problem, Rollout
 from minrl.trainer.sampling import TrainingSampler
@@ -29,7 +29,6 @@ from minrl.trainer.sampling.decoding.network import NativeDecoder
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 
-CPU = torch.device("cpu")
 SMOLLM2 = "HuggingFaceTB/SmolLM2-135M-Instruct"
 SAMPLERS = ("native", "transformers", "vllm")
 CAPITALS = {"Peru": "Lima", "Kenya": "Nairobi", "Norway": "Oslo", "Nepal": "Kathmandu"}
@@ -154,8 +153,9 @@ def measure_stop_strings(samplers: Sequence[str]) -> None:
     print_header("Sampler", "Turns", "Kept tokens", "Generated", "With padding", "Generated without stop strings")
     for sampler in samplers:
         settings = ["engine.dtype=float32", "rollout.max_response_length=128", "rollout.max_tokens_in_flight=8192"]
+        settings.append(f"resources.gpus={int(sampler == 'vllm')}")
         config = compose([f"rollout={sampler}", "task.max_turns=3", "rollout.temperature=0.7", *settings])
-        with closing(build_sampler(config, SMOLLM2, None, CPU, 256)) as generator:
+        with closing(build_sampler(config, SMOLLM2, None, pick_device(config), 256)) as generator:
             with count_tokens(sampler, generator) as counts, observe_calls(generator, "sample") as calls:
                 rollouts = sample_episodes(generator, EpisodeRules(config, CapitalSearch(), SMOLLM2), problems)
             with count_tokens(sampler, generator) as control:
@@ -169,11 +169,11 @@ def measure_stop_strings(samplers: Sequence[str]) -> None:
 
 def measure_prefix_cache(folder: Path) -> None:
     settings = ["engine.dtype=float32", "rollout.max_response_length=2400", f"task.max_turns={TURNS}"]
-    config = compose(["rollout=vllm", *settings])
+    config = compose(["rollout=vllm", "resources.gpus=1", *settings])
     problems = [replace(problem, chat=False) for problem in SearchTask().train()[:4]]
     write_scripted_model(folder, [1], call_share=0, width=128, layers=1)
     print_header("Tokens per turn, with the reply", "Tokens of the episodes", "Computed", "Cache cleared in each turn")
-    with closing(build_sampler(config, folder, None, CPU, 64)) as generator:
+    with closing(build_sampler(config, folder, None, pick_device(config), 64)) as generator:
         for words, reply_words in TURN_SIZES:
             model = write_scripted_model(folder / str(words), [words], call_share=0, width=128, layers=1)
             generator.load_weights(model.state_dict().items())
@@ -191,7 +191,7 @@ def measure_prefix_cache(folder: Path) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("case", choices=["stops", "cache"])
-    parser.add_argument("--samplers", nargs="+", choices=SAMPLERS, default=SAMPLERS)
+    parser.add_argument("--samplers", nargs="+", choices=SAMPLERS, default=SAMPLERS[:2])
     args = parser.parse_args()
     if args.case == "stops":
         measure_stop_strings(args.samplers)

@@ -5,7 +5,6 @@
 
 Each repetition has its own seed and runs all samplers in turn. The first one warms up and is shown separately. Weights
 are random. With --fixed, which `make bench` sets, responses never end early. Processor time is that of this process.
-vLLM computes in another one, so only its wall time is valid. vLLM is skipped if it is not installed.
 """
 
 import argparse
@@ -13,7 +12,6 @@ import tempfile
 import time
 from contextlib import ExitStack
 from dataclasses import dataclass, field
-from importlib.util import find_spec
 from pathlib import Path
 from statistics import median
 
@@ -31,7 +29,7 @@ from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.sampling.build import build_sampler
 
-BACKENDS = ("transformers", "native", "vllm")
+BACKENDS = ("transformers", "native")
 
 
 @dataclass
@@ -77,11 +75,10 @@ def build_timed_sampler(config: TrialConfig, folder: Path, fixed: bool) -> tuple
 def time_samplers(args: argparse.Namespace, hidden: int, seconds: float) -> list[TimedSampler]:
     """Runs all samplers at one model width in turn, for `args.repeats` rounds after the first, or until time is up."""
     problems = [Problem(str(i), f"{i}+{3 * i}+{7 * i}=", "", "set", "level") for i in range(args.prompts)]
-    backends = [backend for backend in BACKENDS if backend != "vllm" or find_spec("vllm") is not None]
     deadline = time.monotonic() + seconds
     with ExitStack() as stack:
         samplers = []
-        for backend in backends:
+        for backend in BACKENDS:
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
             sampler, policy = build_timed_sampler(compose_sampler_config(args, hidden, backend), folder, args.fixed)
             stack.callback(sampler.generator.close)
@@ -146,9 +143,8 @@ def write_sampler_timings(writer: CsvResultWriter, sampler: TimedSampler) -> Non
             "tokens": ("", float(tokens)),
             WALL_TIME: ("s", wall),
             "tokens a second": ("1/s", tokens / wall),
+            CPU_TIME: ("s", processor),
         }
-        if sampler.backend != "vllm":
-            measurements[CPU_TIME] = ("s", processor)
         writer.add_all(case, sampler.backend, measurements, number)
 
 

@@ -12,13 +12,16 @@ import subprocess
 import sys
 from collections.abc import Callable, Generator, Sequence
 from functools import cache
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
 from _pytest.mark.expression import Expression
 
+from minrl.core.machine_check import read_driver_version
 from minrl.core.nonfatal import STRICT_VARIABLE
 from minrl.core.signals import STOP_SIGNALS
+from tests import vllm_on_cpu
 from tests.command import Command
 from tests.in_process import run_minrl
 from tests.miniature.scaling import SITE, build_python_path
@@ -84,6 +87,13 @@ MARKS_OF_A_FILE = re.compile(r"^pytestmark = (\[$.*?^\]|.*?$)", re.MULTILINE | r
 # The speed of the machine decides whether a short trial has system metrics. So only tests that expect them get them.
 SYSTEM_METRICS_VARIABLE = "MLFLOW_ENABLE_SYSTEM_METRICS_LOGGING"
 os.environ[SYSTEM_METRICS_VARIABLE] = "false"
+
+# Here, because the conftest.py of a folder may import Triton before `pytest_configure`.
+RUNS_VLLM_ON_CPU = find_spec("vllm") is not None and (
+    os.environ.get("CUDA_VISIBLE_DEVICES") == "" or read_driver_version() is None
+)
+if RUNS_VLLM_ON_CPU:
+    os.environ |= vllm_on_cpu.VARIABLES
 
 frozen_modules = 0  # how many there were when the garbage collector last looked at them
 
@@ -187,6 +197,17 @@ def pytest_runtest_setup() -> None:
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGHUP, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+
+
+@pytest.hookimpl(tryfirst=True, specname="pytest_runtest_setup")
+def pytest_prepare_vllm(item: pytest.Item) -> None:
+    """Before all fixtures, because some start vLLM for a whole file."""
+    os.environ.pop(vllm_on_cpu.ACTIVE_VARIABLE, None)
+    if item.get_closest_marker("vllm") is None or item.get_closest_marker("gpu") is not None:
+        return
+    if not RUNS_VLLM_ON_CPU:
+        pytest.skip("it needs vLLM, and no visible GPU: make test-vllm")
+    os.environ[vllm_on_cpu.ACTIVE_VARIABLE] = "1"
 
 
 def pytest_configure() -> None:

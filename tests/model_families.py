@@ -63,8 +63,8 @@ class Family:
     """A family's files, and what the tests require of minrl for it.
 
     unused: tensors in the published files that transformers does not load.
-    vllm: whether vLLM's CPU build samples it. Otherwise the dry run must reject `rollout=vllm`.
     packs: whether PyTorch's kernel for packed sequences suits it.
+    vllm: whether vLLM samples it. If False, the dry run must reject `rollout=vllm`. None: it cannot run on a CPU.
     """
 
     title: str
@@ -73,7 +73,7 @@ class Family:
     unused: tuple[str, ...] = ()
     auto_class: str = "AutoModelForCausalLM"
     has_experts: bool = False
-    vllm: bool = False
+    vllm: bool | None = False
     packs: bool = True
 
 
@@ -174,6 +174,7 @@ FAMILIES = {
         "Lfm2ForCausalLM",
         {key: value for key, value in TEXT.items() if key != "intermediate_size"}
         | {"block_ff_dim": 96, "block_multiple_of": 32, "block_dim": 64, "conv_dim": 64, "full_attn_idxs": [1]},
+        vllm=None,
         packs=False,
     ),
     "ministral3": Family(

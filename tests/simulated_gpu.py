@@ -1,6 +1,6 @@
 """Makes minrl take its GPU branches on a CPU. This is no test on a GPU.
 
-Tensors report `cuda` (`FakeDeviceMode`), and an operation that mixes devices fails. vLLM's CPU build samples, and gloo
+Tensors report `cuda` (`FakeDeviceMode`), and an operation that mixes devices fails. vLLM samples on the CPU, and gloo
 replaces NCCL. CUDA's kernels, graphs, streams and memory are not simulated. Devices are not checked in backward passes,
 in other threads, or inside vLLM and DeepSpeed. `engine.fused` is not supported.
 """
@@ -32,14 +32,6 @@ CUDA_ANSWERS = {
     "mem_get_info": (23 * 2**30, 24 * 2**30),
     "get_device_capability": (8, 9),
     "get_device_name": "simulated",
-}
-VLLM_CPU_OPTIONS = {
-    "enable_sleep_mode": False,
-    "enforce_eager": True,
-    "kv_cache_memory_bytes": 2**24,
-    "block_size": 128,
-    "enable_chunked_prefill": False,
-    "max_num_batched_tokens": 4096,
 }
 # Other processes, such as the answer checkers, must not import torch.
 SITECUSTOMIZE = """
@@ -144,9 +136,9 @@ def _on_true_device(function: Callable[..., Any]) -> Callable[..., Any]:
     return call
 
 
-def _start_vllm(llm_class: type, gpu_memory_utilization: float, **options: Any) -> Any:
+def _start_vllm(llm_class: Callable[..., Any], **options: Any) -> Any:
     """Only the worker's sleep is replaced, so vLLM's scheduler and executor still track what sleeps."""
-    llm = _on_true_device(llm_class)(**options | VLLM_CPU_OPTIONS)
+    llm = _on_true_device(llm_class)(**options)
     worker = llm.llm_engine.engine_core.engine_core.model_executor.driver_worker.worker
     runner = worker.model_runner
 
@@ -164,17 +156,24 @@ def _start_vllm(llm_class: type, gpu_memory_utilization: float, **options: Any) 
                 cache.zero_()
 
     worker.sleep, worker.wake_up = sleep, wake_up
-    for name in ("generate", "collective_rpc", "apply_model", "sleep", "wake_up"):
+    for name in (
+        "generate",
+        "start_weight_update",
+        "update_weights",
+        "finish_weight_update",
+        "apply_model",
+        "sleep",
+        "wake_up",
+    ):
         setattr(llm, name, _on_true_device(getattr(llm, name)))
     return llm
 
 
 @torch.inference_mode()
 def discard_tensors(model: nn.Module) -> list[str]:
-    """Destroys what vLLM's level-2 sleep discards, and returns the names of these attributes.
+    """Destroys all tensors but registered buffers, and returns the names of these attributes.
 
-    vLLM saves only registered buffers. The cache, minrl's adapters and vLLM's own `lora_a_stacked` and `lora_b_stacked`
-    are plain attributes.
+    That is stricter than vLLM's level-2 sleep, which discards parameters and the cache, but keeps minrl's adapters.
     """
     saved = [(buffer, buffer.clone()) for buffer in model.buffers()]
     names = set()
@@ -182,8 +181,6 @@ def discard_tensors(model: nn.Module) -> list[str]:
         for name, tensor in _list_unsaved_tensors(module):
             tensor.fill_(math.nan if tensor.is_floating_point() else 0)
             names.add(name)
-        if hasattr(module, "cpu_linear"):  # it holds the CPU build's copy of the weight
-            module.cpu_linear = _fail_without_weight
     for buffer, values in saved:  # an attribute may share its memory
         buffer.copy_(values)
     return sorted(names)
@@ -216,10 +213,6 @@ def _list_unsaved_tensors(module: nn.Module) -> Iterator[tuple[str, Tensor]]:
     for name, value in vars(module).items():
         if name not in ("_parameters", "_buffers"):
             yield from ((name, leaf) for leaf in tree_leaves(value) if isinstance(leaf, Tensor))
-
-
-def _fail_without_weight(*_: object) -> None:
-    raise RuntimeError("vLLM used a weight that its sleep has discarded")
 
 
 def _start_deepspeed(initialize: Callable[..., Any], device: FakeDeviceMode, root: nn.Module, *args: Any) -> Any:

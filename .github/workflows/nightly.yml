@@ -21,4 +21,5 @@ jobs:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/prepare
       - run: make develop environments
+        if: matrix.target != 'test-vllm'  # which installs the environment for GPUs
       - run: make ${{ matrix.target }}

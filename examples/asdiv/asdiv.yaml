@@ -1,5 +1,5 @@
 name: asdiv
-scale: paper_24gb                  # LoRA of rank 32, vLLM, four updates in a step
+scale: paper_24gb                  # LoRA of rank 32, four updates in a step
 overrides:
   - model=smollm2_135m
   - task=asdiv                     # reads asdiv.jsonl
@@ -27,6 +27,7 @@ overrides:
   # On a GPU, delete these lines and `resources`.
   - engine.dtype=bfloat16
   - engine.threads=1
+  - rollout=native
   - rollout.sleep=false
 resources: {gpus: 0, cpus: 1}
 variants:

@@ -10,7 +10,7 @@ from minrl.trainer.models.build import build_character_tokenizer
 from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 from tests.small_model import TEMPLATE
 
-NARROWER = 56  # gives two heads of 32, the smallest size of vLLM's CPU build
+NARROWER = 56  # gives two heads of 32, the smallest size of vLLM
 LARGEST_FILE_SHARE = 0.26  # 3.95 of 15.2 GB
 
 

@@ -4,7 +4,7 @@ The scaling is the default of all tests with DeepSpeed, on all ranks. `tests.min
 in the fork server, and in each process with `SITE` first on its PYTHONPATH. All ranks of a trial need the same values,
 or their collectives do not match.
 
-Scaled: `ZERO_THRESHOLDS`, `MINRL_THRESHOLDS` and `VLLM_THRESHOLDS`. Two behaviours of a GPU come with them. Each pass
+Scaled: `ZERO_THRESHOLDS`, `MINRL_THRESHOLDS` and `VLLM_OPTIONS`. Two behaviours of a GPU come with them. Each pass
 has the same number of logit chunks, so ZeRO-3 prefetches weights. At the scale `paper_qwen_7b`, vLLM gets its weights
 just before it samples, as after its sleep. Other tests cover the copy after each update.
 
@@ -23,7 +23,7 @@ Cannot be scaled, so not tested:
 - Sizes above 2**31 bytes: the float32 embedding has 2.18 GB, and a rank's checkpoint file has 15 GB. These limits are
   integer types in gloo, pickle and zip.
 - NCCL's buffers and algorithms, and DeepSpeed's CUDA streams, which overlap communication with computation.
-- vLLM's chunked prefill, CUDA graphs and the memory of its sleep mode. The CPU build cannot use them with seeds.
+- vLLM's CUDA graphs, and the memory of its sleep mode.
 - Time limits: 10 minutes for a collective and for joining, and 180 s for a heartbeat. A tiny trial spends its time on
   imports, which do not shrink with the model. Scaled limits would fail on a busy machine.
 """
@@ -36,7 +36,9 @@ from functools import wraps
 from importlib import import_module
 from types import ModuleType
 from typing import Any, NamedTuple
+from unittest import mock
 
+from tests import vllm_on_cpu
 from tests.strict_collectives import enforce_nccl_rules
 
 SITE = os.path.join(os.path.dirname(__file__), "site")
@@ -91,17 +93,13 @@ MINRL_THRESHOLDS = (
     Threshold("minrl.trainer.models.tree_attention", "MAX_MASKED_NODES", 1024, 8),
     # With LoRA, each merged matrix is large enough to go through a file.
     Threshold("minrl.trainer.models.lora_files", "MIN_MAPPED_NUMEL", 2**20, 2**6),
-    # The final evaluation takes several calls of the sampler. On GPUs, `RESPONSES_PER_RANK` sets their size.
+    # The final evaluation takes several calls of the sampler. With vLLM, `RESPONSES_PER_RANK` sets their size.
     Threshold("minrl.trainer.config.sampling", "MIN_PROBLEMS_PER_CALL", 128, 4),
+    Threshold("minrl.trainer.config.sampling", "RESPONSES_PER_RANK", 8192, 8),
 )
-VLLM_THRESHOLDS = (
-    # A rank samples 512 responses in a step and 8,192 in an evaluation, so most wait. A GPU runs 256 or more responses
-    # at once, and 8,192 to 16,384 prompt tokens (`get_batch_defaults` in vllm/engine/arg_utils.py).
-    # The cache shrinks with the first, and is halved: at 7B it holds about 400,000 tokens, and fills up.
-    # No test checks that vLLM then preempts a response.
-    Threshold("minrl.trainer.sampling.vllm_sampler", "MAX_NUM_SEQS", 256, 16),
-    Threshold("minrl.trainer.sampling.vllm_sampler", "MAX_BATCHED_TOKENS", 4096, 16),
-)
+# A rank samples 512 responses in a step and 8,192 in an evaluation, so most wait. A GPU runs 256 or more responses at
+# once. `tests.vllm_on_cpu` scales the prompt tokens that it processes at once, in all tests.
+VLLM_OPTIONS = {"max_num_seqs": 16}
 
 _engine_patches = ExitStack()  # from the start of a DeepSpeed engine to its end
 
@@ -112,7 +110,7 @@ def build_python_path(*folders: object) -> str:
 
 
 def install_scaling() -> None:
-    """Scales the thresholds of each DeepSpeed trial in this process, and enforces NCCL's rules.
+    """Scales the thresholds of each DeepSpeed trial in this process, enforces NCCL's rules, and lets vLLM run.
 
     It imports no library, so a start stays quick.
     """
@@ -123,6 +121,7 @@ def install_scaling() -> None:
         "minrl.trainer.engines.deepspeed_shard": _patch_shard,
         "minrl.trainer.engines.distributed.process_group": enforce_nccl_rules,
         "minrl.trainer.sampling.build": _patch_sampler_start,
+        **vllm_on_cpu.PATCHES,
     }
     sys.meta_path.insert(0, _ImportPatcher(patches))
     for name in patches.keys() & sys.modules.keys():
@@ -185,17 +184,9 @@ def _patch_sampler_start(module: ModuleType) -> None:
 
     @wraps(build_sampler)
     def build_scaled_sampler(config: Any, *arguments: Any, **options: Any) -> Any:
-        with ExitStack() as patches:
-            if (config.engine.backend.name, config.rollout.backend.name) == ("deepspeed", "vllm"):
-                _set_thresholds(patches, VLLM_THRESHOLDS)
-                sampler = import_module("minrl.trainer.sampling.vllm_sampler")
-                count = sampler.count_kv_cache_blocks
-                _replace(
-                    patches,
-                    sampler,
-                    "count_kv_cache_blocks",
-                    lambda tokens, *lengths: max(count(tokens, *lengths) // 2, count(0, *lengths)),
-                )
+        with mock.patch.dict(
+            vllm_on_cpu.CPU_OPTIONS, VLLM_OPTIONS if config.engine.backend.name == "deepspeed" else {}
+        ):
             return build_sampler(config, *arguments, **options)
 
     module.build_sampler = build_scaled_sampler

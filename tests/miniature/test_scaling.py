@@ -17,7 +17,7 @@ from tests.trainer.forked_ranks import ForkedLauncher
 REAL_SIZES = {key: real for key, (real, _) in scaling.ZERO_THRESHOLDS.items()}
 
 
-@pytest.mark.parametrize("threshold", [*scaling.MINRL_THRESHOLDS, *scaling.VLLM_THRESHOLDS], ids=lambda t: t.name)
+@pytest.mark.parametrize("threshold", scaling.MINRL_THRESHOLDS, ids=lambda t: t.name)
 def test_a_constant_has_its_real_value_outside_of_deepspeed(threshold: scaling.Threshold) -> None:
     assert getattr(import_module(threshold.module), threshold.name) == threshold.real
 

@@ -1,6 +1,6 @@
 """An object store of a test's own, which speaks S3, in a process of its own.
 
-Its packages stay out of the tests' process: vLLM's CPU build does not start where Flask has been imported.
+Its packages stay out of the tests' process: vLLM has failed to start where Flask has been imported.
 """
 
 import logging

@@ -11,6 +11,7 @@ import pytest
 from minrl.trainer.config.compose import compose
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from tests.sweeps.conftest import SECOND_LONG
+from tests.vllm_on_cpu import FEW_TOKENS
 
 pytestmark = pytest.mark.long
 COMMIT = "a" * 40
@@ -49,9 +50,7 @@ def train(snapshot, tmp_path, environment):
 
 @pytest.mark.parametrize("setting", ["model.lora_rank=2", pytest.param("rollout=vllm", marks=pytest.mark.vllm)])
 def test_a_cached_model_trains(train, tmp_path, setting):
-    if "vllm" in setting:
-        pytest.importorskip("vllm")
-    result = train(setting)
+    result = train(setting, *FEW_TOKENS)
     assert result.returncode == 0, result.stderr
     assert not result.has_asked_hub
     assert list(tmp_path.glob("runs/single/*/policy/model.safetensors"))

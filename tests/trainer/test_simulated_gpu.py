@@ -5,11 +5,10 @@ from pathlib import Path
 import pytest
 import torch
 
-from minrl.extras.rehearsal.plan import _has_vllm_for_cpus
 from tests.simulated_gpu import discard_tensors, read_events, simulate_in_rehearsals
 from tests.trainer.gpu_rehearsal import check_lora_with_sleeping_vllm, check_zero2_in_bfloat16, rehearse_scale
 
-pytestmark = [pytest.mark.vllm, pytest.mark.skipif(not _has_vllm_for_cpus(), reason="needs `make vllm-cpu`")]
+pytestmark = pytest.mark.vllm
 
 ADVANTAGES_ON_CPU = (
     "import torch; from minrl.trainer.engines.forward_backward import MicroBatchRunner; "

@@ -1,7 +1,6 @@
 """Whole trials with vLLM on the CPU: they learn, go on after an interruption, and end where the hand-over fails."""
 
 from collections.abc import Callable, Iterator, Mapping
-from importlib.util import find_spec
 from pathlib import Path
 from statistics import fmean
 
@@ -14,15 +13,13 @@ from minrl.core.errors import SyncError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord
+from minrl.trainer.sampling.vllm_isolation import VllmIsolation
 from minrl.trainer.trial.run import run_trial
 
-pytestmark = [
-    pytest.mark.vllm,
-    pytest.mark.skipif(find_spec("vllm") is None, reason="vLLM is not installed: make vllm-cpu"),
-]
+pytestmark = pytest.mark.vllm
 
 Compose = Callable[..., TrialConfig]
-# Heads of 32: the smallest that vLLM's CPU build has attention for. A base that has half learned to copy a number, so
+# Heads of 32: the smallest that vLLM has attention for. A base that has half learned to copy a number, so
 # that groups are mixed and reinforcement has something to strengthen: accuracy goes from 0.4 to 0.8 in thirty steps.
 LEARNS = (
     "model.num_heads=1",
@@ -37,7 +34,9 @@ LEARNS = (
     "evaluation.problems=12",
     "optim.lr=0.003",
 )
-SHORT = (*LEARNS, "trainer.steps=5", "evaluation.every=2", "evaluation.final_k=8", "evaluation.average_power=1")
+# Each sampled token takes 10 ms.
+FEWER = ("rollout.prompts_per_step=4", "rollout.n=4", "algorithm=reinforce", "evaluation.problems=2", "evaluation.k=2")
+SHORT = (*LEARNS, *FEWER, "trainer.steps=4", "evaluation.every=2", "evaluation.final_k=4", "evaluation.average_power=1")
 SPREAD = (
     0.2  # of late accuracies of two runs that draw differently: seeds have a standard deviation of 0.07, whoever draws
 )
@@ -78,6 +77,7 @@ def undisturbed(tmp_path_factory: pytest.TempPathFactory, tiny_config: Compose, 
     return run(tiny_config(*SHORT, "rollout=vllm"), tmp_path_factory.mktemp("undisturbed") / "trial", bases_dir)
 
 
+@pytest.mark.thorough
 def test_a_run_learns_as_with_the_reference_sampler(learned: Mapping[str, TrialRecord]) -> None:
     late = {}
     for backend, record in learned.items():
@@ -85,8 +85,10 @@ def test_a_run_learns_as_with_the_reference_sampler(learned: Mapping[str, TrialR
         late[backend] = fmean(values[-8:])
         assert late[backend] > fmean(values[:4]) + 0.2, backend
     assert late["vllm"] == pytest.approx(late["transformers"], abs=SPREAD)
+    assert all(keys.SYNC_LOGPROB_DIFF_MEAN not in metrics for _, metrics in numbers(learned["transformers"]))
 
 
+@pytest.mark.thorough
 @pytest.mark.deepspeed
 def test_a_run_with_vllm_and_deepspeed_begins_as_with_the_reference_engine(
     undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
@@ -99,19 +101,18 @@ def test_a_run_with_vllm_and_deepspeed_begins_as_with_the_reference_engine(
     for key in (keys.REWARD_ACCURACY, keys.ACTOR_PG_LOSS, keys.ACTOR_GRAD_NORM):
         assert found[1][key] == pytest.approx(expected[1][key], rel=1e-3)
     differences = [metrics[keys.SYNC_LOGPROB_DIFF_MEAN] for step, metrics in found.items() if step]
-    assert len(differences) == 5
+    assert len(differences) == 4
     assert max(differences) < 1e-5
     assert not torch.distributed.is_initialized()
 
 
-def test_every_step_logs_the_logprob_difference_of_sampler_and_engine(learned: Mapping[str, TrialRecord]) -> None:
-    for step, metrics in numbers(learned["vllm"]):
+def test_every_step_logs_the_logprob_difference_of_sampler_and_engine(undisturbed: TrialRecord) -> None:
+    for step, metrics in numbers(undisturbed):
         if step:
             assert 0 <= metrics[keys.SYNC_LOGPROB_DIFF_MEAN] < 1e-5
             assert metrics[keys.SYNC_LOGPROB_DIFF_MEAN] <= metrics[keys.SYNC_LOGPROB_DIFF_MAX] < 1e-3
     # The few short responses of one step's sample may agree exactly, but not those of all steps.
-    assert any(metrics.get(keys.SYNC_LOGPROB_DIFF_MEAN) for _, metrics in numbers(learned["vllm"]))
-    assert all(keys.SYNC_LOGPROB_DIFF_MEAN not in metrics for _, metrics in numbers(learned["transformers"]))
+    assert any(metrics.get(keys.SYNC_LOGPROB_DIFF_MEAN) for _, metrics in numbers(undisturbed))
 
 
 def test_an_interrupted_trial_resumes_to_the_same_numbers(
@@ -143,6 +144,19 @@ def test_importance_weights_of_two_equal_sides_change_next_to_nothing(
     assert corrected[keys.ACTOR_TIS_CLIPFRAC] == 0.0
     for key in (keys.ACTOR_PG_LOSS, keys.ACTOR_GRAD_NORM, keys.REWARD_ACCURACY):
         assert corrected[key] == pytest.approx(expected[key], rel=1e-3)
+
+
+def test_stale_weights_in_vllm_stop_the_trial(tmp_path, tiny_config, bases_dir, monkeypatch):
+    """Each copy gives vLLM the weights of the first one."""
+    forward, first = VllmIsolation.iter_with_trainer_groups, {}
+
+    def forward_first(isolation, weights):
+        return forward(isolation, ((name, first.setdefault(name, weight.clone())) for name, weight in weights))
+
+    monkeypatch.setattr(VllmIsolation, "iter_with_trainer_groups", forward_first)
+    with pytest.raises(SyncError, match="vLLM has other weights than the trained policy"):
+        run(tiny_config(*SHORT, "rollout=vllm"), tmp_path / "trial", bases_dir)
+    assert TrialRecord(tmp_path / "trial").status().state is LifecycleState.failed
 
 
 @pytest.mark.thorough

@@ -5,7 +5,6 @@ import sys
 from pathlib import Path
 
 import pytest
-from packaging.version import Version
 
 pytestmark = pytest.mark.upstream
 transformers = pytest.importorskip("transformers")
@@ -29,19 +28,3 @@ def test_deepspeed_import(tmp_path: Path) -> None:
     pytest.importorskip("deepspeed")
     output = subprocess.check_output([sys.executable, "-c", SAVE], cwd=tmp_path, text=True)
     assert output.splitlines()[-1] == "False True"
-
-
-@pytest.mark.both_transformers
-def test_dequantized_models_are_saved_with_scales(tmp_path: Path) -> None:
-    """It is quantized again, and config.json does not say so. Workaround: trainer/models/loading.py.
-
-    transformers 5.27 has repaired this, but vLLM needs an earlier release.
-    """
-    from safetensors.torch import load_file
-
-    from tests.model_families import FAMILIES, load_as_user, write_family
-
-    family = FAMILIES["ministral3"]
-    load_as_user(family, write_family(family, tmp_path / "base")).save_pretrained(tmp_path / "saved")
-    has_scales = any("scale_inv" in name for name in load_file(tmp_path / "saved" / "model.safetensors"))
-    assert has_scales == (Version(transformers.__version__) < Version("5.27"))

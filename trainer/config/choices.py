@@ -172,7 +172,7 @@ class GeneratorBackend(StrEnum):
     native = "native"
     """built in, for Llama and Qwen2 models; other models use transformers"""
     vllm = "vllm"
-    """vLLM, which must be installed"""
+    """vLLM, which needs a GPU"""
 
 
 class EngineBackend(StrEnum):

@@ -34,18 +34,27 @@ MIN_CAPABILITY_CUDA_13 = (7, 5)  # of the T4
 
 def require_vllm_and_compilers(config: TrialConfig) -> None:
     """Raises `MissingError` if vLLM or a compiler is missing. A trial calls it, because it may run on another node."""
-    check_vllm_installed(config)
+    check_vllm_available(config)
     raise_if_fatal(find_missing_compilers([config]))
 
 
-def check_vllm_installed(config: TrialConfig) -> None:
-    """Raises `MissingError` if the trial samples with vLLM, and that is not installed."""
-    if config.rollout.backend is GeneratorBackend.vllm and find_spec("vllm") is None:
-        no_sleep = " rollout.sleep=false" if config.rollout.sleep else ""
+def check_vllm_available(config: TrialConfig) -> None:
+    """Raises `MissingError` if the trial samples with vLLM, but reserves no GPU or vLLM is not installed."""
+    if config.rollout.backend is not GeneratorBackend.vllm:
+        return
+    built_in = "rollout=native rollout.sleep=false" if config.rollout.sleep else "rollout=native"
+    if not can_use_vllm(config):
+        raise MissingError(f"rollout=vllm needs a GPU: set resources.gpus=1, or {built_in} for the built-in sampler")
+    if find_spec("vllm") is None:
         raise MissingError(
-            f"rollout.backend=vllm needs vLLM, which is not installed: set rollout=transformers{no_sleep}, or on a "
+            f"rollout.backend=vllm needs vLLM, which is not installed: set {built_in}, or on a "
             f"machine with a GPU run {format_extra_install_command('gpu')}"
         )
+
+
+def can_use_vllm(config: TrialConfig) -> bool:
+    """vLLM samples only on a GPU. This is no rule of `validate`, because stored trials have used it on a CPU."""
+    return config.resources.gpus > 0
 
 
 def find_missing_compilers(configs: Sequence[TrialConfig]) -> Iterator[MachineFinding]:

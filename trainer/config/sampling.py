@@ -50,8 +50,8 @@ def with_greedy_evaluation(config: TrialConfig) -> TrialConfig:
 def problems_per_sampler_call(config: TrialConfig, k: int) -> int:
     """How many problems a large evaluation samples at once, with k responses to each.
 
-    Each call waits for its longest response. So vLLM on GPUs gets enough responses to keep every rank busy.
+    Each call waits for its longest response. So vLLM gets enough responses to keep every rank busy.
     """
-    if config.rollout.backend is not GeneratorBackend.vllm or config.resources.gpus == 0:
+    if config.rollout.backend is not GeneratorBackend.vllm:
         return MIN_PROBLEMS_PER_CALL
     return max(MIN_PROBLEMS_PER_CALL, RESPONSES_PER_RANK * config.engine.ranks // k)

@@ -7,7 +7,9 @@ from typing import Any
 from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path
 from minrl.trainer.config import TaskConfig, TrialConfig
+from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.compose import apply_overrides, compose, override_key
+from minrl.trainer.config.machine import can_use_vllm
 from minrl.trainer.config.unused_settings import UNUSED_BY_EVALUATE, find_unused_settings, warn_unused_overrides
 from minrl.trainer.config.validate import find_sampling_errors, validate_config
 from minrl.trainer.custom_code.loading import split_function_names
@@ -40,6 +42,7 @@ def build_evaluation_config(
     config = compose(overrides) if trial is None else apply_overrides(trial.config(), overrides)
     if trial is not None:
         check_recorded_code_allowed(config.task, overrides, allowed_code)
+        config = _replace_unusable_vllm(config, overrides)
     if is_math_task(config.task) or (data and config.task.name == "data"):
         config = replace(config, task=keep_only_heldout_sets(config.task, data))
     validate_config(config)
@@ -47,6 +50,14 @@ def build_evaluation_config(
         overrides, {key: reason for key, reason in find_unused_settings(config).items() if not key.startswith("model")}
     )
     return config
+
+
+def _replace_unusable_vllm(config: TrialConfig, overrides: Sequence[str]) -> TrialConfig:
+    """Without a GPU, the built-in sampler evaluates a trial that has used vLLM, unless `overrides` name a sampler."""
+    names_sampler = not {"rollout", "rollout.backend"}.isdisjoint(map(override_key, overrides))
+    if config.rollout.backend is not GeneratorBackend.vllm or can_use_vllm(config) or names_sampler:
+        return config
+    return replace(config, rollout=replace(config.rollout, backend=GeneratorBackend.native, sleep=False))
 
 
 def with_evaluation_sampling(

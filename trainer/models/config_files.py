@@ -128,19 +128,6 @@ def has_recurrent_layers(configuration: Mapping[str, Any]) -> bool:
     return False
 
 
-def read_attention_head_size(folder: Path) -> int | None:
-    """The size of one attention head; None if config.json does not give it in the usual settings."""
-    configuration = read_model_json(folder, "config.json")
-    for content in (configuration, *_iter_text_configs(configuration)):
-        if isinstance(content.get("head_dim"), int):
-            return int(content["head_dim"])
-        width = content.get("hidden_size")
-        heads = content.get("num_attention_heads")
-        if isinstance(width, int) and isinstance(heads, int) and heads > 0:
-            return width // heads
-    return None
-
-
 def read_chat_template(folder: Path, kwargs: Mapping[str, Any] | None = None) -> str | None:
     """The chat template that transformers uses, from chat_template.jinja or the tokenizer's configuration.
 

@@ -8,7 +8,7 @@ from pathlib import Path
 def quote_torch_library_path() -> None:
     """PyTorch puts this path into the linker's command for extensions without quotes.
 
-    `torch.compile` does so in PyTorch 2.13. In 2.16 it adds quotes of its own, so the linker also gets `LIBRARY_PATH`.
+    `torch.compile` adds quotes of its own to the quoted path, so the linker also gets `LIBRARY_PATH`.
     """
     from torch.utils import cpp_extension  # here, because it imports setuptools
 

@@ -72,6 +72,7 @@ def build_meta_model(hf_config: PreTrainedConfig) -> PreTrainedModel:
             hf_config, attn_implementation=choose_padded_attention(model_class)
         )
     _freeze_other_modalities(model)
+    _keep_hooks_next_to_vllm(model)
     return model
 
 
@@ -170,8 +171,9 @@ def _load_pretrained(
         raise _mismatch_error(path, "has tensors that cannot be joined, such as incomplete experts") from error
     _check_load_report(path, model, report)
     if is_quantized:
-        _keep_dequantized(model, options["dtype"])
+        _cast_dequantized(model, options["dtype"])
     _freeze_other_modalities(model)
+    _keep_hooks_next_to_vllm(model)
     return model, report["unexpected_keys"]
 
 
@@ -202,17 +204,16 @@ def _is_language_model_tensor(name: str, model: PreTrainedModel) -> bool:
     return hasattr(modules.get(owner), "weight") or (kind == "weight" and name.startswith(f"{prefix}."))
 
 
-def _keep_dequantized(model: PreTrainedModel, dtype: torch.dtype) -> None:
-    """Keeps transformers from quantizing the weights again when it saves them with an unquantized config.json."""
-    # Needed before 5.27: tests/upstream/test_transformers.py::test_dequantized_models_are_saved_with_scales
-    if hasattr(model, "_weight_conversions"):
-        model._weight_conversions = [
-            conversion
-            for conversion in model._weight_conversions
-            if not any("Dequantize" in type(step).__name__ for step in getattr(conversion, "operations", ()))
-        ]
+def _cast_dequantized(model: PreTrainedModel, dtype: torch.dtype) -> None:
+    """transformers gives dequantized weights a type of its own choice."""
     for parameter in model.parameters():
         parameter.data = parameter.data.to(dtype)
+
+
+def _keep_hooks_next_to_vllm(model: PreTrainedModel) -> None:
+    """Once vLLM has run a class of transformers, it marks each new decoder of that class, and skips its hooks."""
+    for module in model.modules():
+        vars(module).pop("do_not_compile", None)
 
 
 def _freeze_other_modalities(model: PreTrainedModel) -> None:

@@ -17,7 +17,6 @@ from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.models.cpu_kernels import use_fast_cpu_kernels
 from minrl.trainer.models.lora import load_policy_copy
 from minrl.trainer.models.lora_files import load_unmerged_weights, read_saved_adapter_rank
-from minrl.trainer.models.prompt_lengths import peak_tokens_in_flight
 from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.sampling.decoding.network import find_unsupported_reason
 from minrl.trainer.sampling.native_sampler import NativeSampler
@@ -32,8 +31,7 @@ def build_sampler(
     """The sampler for `rollout.backend` on `device`. It uses `policy` itself, or a copy loaded from `base`.
 
     vLLM always has its own copy. The others load one if there is no `policy`, because an engine may have sharded its
-    weights. `prompt_tokens` is the approximate length of the longest prompts, from which vLLM calculates the size of
-    its cache (`peak_tokens_in_flight`).
+    weights. `prompt_tokens` is the approximate length of the longest prompts.
     """
     tokenizer = load_tokenizer(base, config.model.template_arguments)
     dtype = get_compute_dtype(config.engine, device)
@@ -51,7 +49,6 @@ def build_sampler(
             # Imported here because most runs do not need it, and many machines have no vLLM.
             from minrl.trainer.sampling.vllm_sampler import VllmSampler
 
-            tokens = peak_tokens_in_flight(config, prompt_tokens)
             deterministic = config.trainer.deterministic
             shared = 0 < config.resources.gpus < 1
             rollout = replace(config.rollout, sleep=uses_vllm_sleep(config))
@@ -61,7 +58,6 @@ def build_sampler(
                 rollout,
                 dtype,
                 device,
-                tokens,
                 prompt_tokens,
                 deterministic,
                 shared,

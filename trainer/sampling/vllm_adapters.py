@@ -36,7 +36,7 @@ def list_adaptable_weights(model: Any) -> set[str]:
 
 @torch.inference_mode()
 def set_adapters(model: Any, adapters: Mapping[str, LoraAdapter]) -> None:
-    """Overwrites all adapters of vLLM's `model`, which sleep mode discards. A layer without one gets zeros."""
+    """Overwrites all adapters of vLLM's `model`. A layer without one gets zeros."""
     for layer in _adapted_layers(model):
         down, up = _stack_layer_adapters(layer, adapters)
         layer.adapter_down.copy_(down)
@@ -76,9 +76,6 @@ def _empty_output(x: Tensor, weight: Tensor, bias: Tensor | None, down: Tensor, 
 
 
 class AdaptedLinearMethod(UnquantizedLinearMethod):  # type: ignore[misc]
-    def process_weights_after_loading(self, layer: Any) -> None:
-        """Keeps the plain weight, which the CPU build would replace by a rearranged copy."""
-
     def apply(self, layer: Any, x: Tensor, bias: Tensor | None = None) -> Any:
         return torch.ops.minrl.adapted_linear(x, layer.weight, bias, layer.adapter_down, layer.adapter_up)
 
@@ -105,7 +102,7 @@ class AdapterModelLoader(DefaultModelLoader):  # type: ignore[misc]
 def _add_adapter(layer: Any, sources: list[str], rank: int) -> None:
     """Gives a layer an adapter of zeros.
 
-    The matrices are plain attributes, because `reload_weights` expects values for all parameters and buffers.
+    The matrices are plain attributes, because they are no part of the weights that vLLM loads.
     """
     rows, columns = layer.weight.shape
     layer.adapter_sources = sources

@@ -4,8 +4,7 @@ vLLM assumes that the process is its own:
 
 - It opens torch.distributed's default group, which an engine with several ranks needs, and closes any group when it
   ends.
-- Its CPU worker replaces torch.set_num_threads by a function that does nothing. Its GPU worker sets one thread.
-- It sets environment variables that child processes and other engines would take for the user's.
+- Its worker sets the number of threads.
 - At its end, the garbage collector checks all modules again, although trials have frozen them.
 """
 
@@ -24,14 +23,13 @@ from minrl.core.garbage import freeze_imports
 
 VLLM_ENVIRONMENT = {
     "VLLM_ENABLE_V1_MULTIPROCESSING": "0",  # in this process: weights by reference, and the same schedule every time
-    "VLLM_CPU_OMP_THREADS_BIND": "nobind",  # several trials share a machine: pinned, all would use the same cores
     # FlashInfer's sampler compiles with nvcc when vLLM starts, and requests with seeds never use it.
     "VLLM_USE_FLASHINFER_SAMPLER": "0",
     "VLLM_NO_USAGE_STATS": "1",
     "VLLM_HOST_IP": "127.0.0.1",  # otherwise vLLM may open a socket to a public DNS server to find its own address
     "VLLM_LOGGING_LEVEL": "ERROR",
 }
-RESTORED_VARIABLES = ("LD_PRELOAD", "LOCAL_WORLD_SIZE", "VLLM_BATCH_INVARIANT")
+BATCH_INVARIANT_VARIABLE = "VLLM_BATCH_INVARIANT"
 # The default group is an attribute of _world. The others are torch's registry of groups.
 GROUP_TABLES = ("_pg_map", "_pg_names", "_pg_group_ranks", "_pg_backend_config", "_tags_to_pg", "_pg_to_tag")
 # torch names groups by a counter, and a process can use each name only once.
@@ -44,15 +42,9 @@ class VllmIsolation:
     That includes its start and its end.
     """
 
-    def __init__(self, on_cpu: bool, same_bits: bool = False) -> None:
-        """`same_bits` makes vLLM use kernels whose results do not depend on the other requests in a batch.
-
-        GPUs only.
-        """
-        self._on_cpu = on_cpu
-        self._variables = (
-            {**VLLM_ENVIRONMENT, "VLLM_BATCH_INVARIANT": "1"} if same_bits and not on_cpu else VLLM_ENVIRONMENT
-        )
+    def __init__(self, same_bits: bool = False) -> None:
+        """`same_bits` makes vLLM use kernels whose results do not depend on the other requests in a batch."""
+        self._same_bits = same_bits
         self._groups: dict[str, Any] = {name: {} for name in GROUP_TABLES}
         self._groups |= {"_world": c10d._World(), "_group_count": next(GROUP_COUNTER_STARTS)}
         self._threads: int | None = None  # as vLLM has left them
@@ -62,11 +54,12 @@ class VllmIsolation:
         with ExitStack() as undo:
             undo.enter_context(self._swapped_process_groups())
             undo.enter_context(self._use_vllm_thread_count())
-            undo.enter_context(_restore_process_state())
-            for name, value in self._variables.items():
+            undo.enter_context(_keep_modules_frozen())
+            for name, value in VLLM_ENVIRONMENT.items():
                 os.environ.setdefault(name, value)
-            if self._on_cpu:  # compiling takes a minute and a C++ compiler, but these models answer in seconds
-                undo.enter_context(torch.compiler.set_stance("force_eager"))
+            if self._same_bits and BATCH_INVARIANT_VARIABLE not in os.environ:
+                os.environ[BATCH_INVARIANT_VARIABLE] = "1"
+                undo.callback(os.environ.pop, BATCH_INVARIANT_VARIABLE)  # a later trial must not inherit it
             yield
 
     def iter_with_trainer_groups[T](self, items: Iterable[T]) -> Iterator[T]:
@@ -120,18 +113,10 @@ def import_vllm_class() -> Any:
 
 
 @contextmanager
-def _restore_process_state() -> Iterator[None]:
-    variables = dict(os.environ)
-    set_num_threads = torch.set_num_threads
+def _keep_modules_frozen() -> Iterator[None]:
     freezing = (gc.freeze, gc.unfreeze)
     gc.freeze = gc.unfreeze = lambda: None
     try:
         yield
     finally:
         gc.freeze, gc.unfreeze = freezing
-        torch.set_num_threads = set_num_threads
-        for name in RESTORED_VARIABLES:
-            if name in variables:
-                os.environ[name] = variables[name]
-            else:
-                os.environ.pop(name, None)

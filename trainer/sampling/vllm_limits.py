@@ -10,15 +10,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.models.config_files import has_recurrent_layers
 
 if TYPE_CHECKING:
     import torch
     from transformers import PretrainedConfig
 
     from minrl.trainer.config import RolloutConfig
-
-CPU_HEAD_SIZES = (32, 64, 80, 96, 112, 128, 160, 192, 224, 256, 512)  # CPUAttentionBackend.get_supported_head_sizes
 
 # What vLLM needs on a GPU in addition to weights and cache: activations, and the logits of 256 responses.
 WORKSPACE_BYTES = 3 * 2**29
@@ -64,19 +61,13 @@ def compute_kv_cache_budget(memory: int, weights: int, running_responses: int) -
     return cache_bytes
 
 
-def check_sleep_mode(sleep: bool, on_cpu: bool) -> None:
-    """Raises `ConfigError` for vLLM's sleep mode without a GPU."""
-    if on_cpu and sleep:
-        raise ConfigError("rollout.sleep=true frees GPU memory, and there is no GPU: set rollout.sleep=false")
-
-
-def check_deterministic_support(same_bits: bool, on_cpu: bool) -> None:
+def check_deterministic_support(same_bits: bool) -> None:
     """Raises `ConfigError` if vLLM's kernels for `same_bits` would break the training engine in the same process.
 
     On GPUs of compute capability 8 (A100, A10, L4, RTX 30 and 40) vLLM replaces PyTorch's matrix products by ones
     without a backward pass.
     """
-    if not same_bits or on_cpu:
+    if not same_bits:
         return
     import torch  # here, because it takes seconds and most checks do not need it
 
@@ -87,26 +78,13 @@ def check_deterministic_support(same_bits: bool, on_cpu: bool) -> None:
         )
 
 
-def check_cpu_head_size(size: int, on_cpu: bool, of_toy: bool) -> None:
-    """Raises `ConfigError` for a head `size` that vLLM's CPU build does not support."""
-    if not on_cpu or size in CPU_HEAD_SIZES:
-        return
-    remedy = "set model.num_heads so that hidden_size / num_heads is one, or" if of_toy else "take another model, or"
-    raise ConfigError(
-        f"vLLM's CPU build has no attention for heads of {size}, only of {', '.join(map(str, CPU_HEAD_SIZES))}: "
-        f"{remedy} rollout=transformers"
-    )
-
-
-def check_vllm_model_config(configuration: Mapping[str, Any], on_cpu: bool) -> None:
-    """Raises `ConfigError` for a model whose weights or cache minrl cannot hand to vLLM. Takes its config.json."""
+def check_vllm_model_config(configuration: Mapping[str, Any]) -> None:
+    """Raises `ConfigError` for a model whose weights minrl cannot hand to vLLM. Takes its config.json."""
     remedy = "set rollout=transformers and rollout.sleep=false"
     if isinstance(configuration.get("text_config"), dict):
         raise ConfigError(f"rollout=vllm does not support models that also read images, such as this one: {remedy}")
     if configuration.get("quantization_config"):
         raise ConfigError(f"rollout=vllm does not support quantized models: use the unquantized one, or {remedy}")
-    if on_cpu and has_recurrent_layers(configuration):
-        raise ConfigError(f"rollout=vllm does not support linear attention or convolutions on a CPU: {remedy}")
 
 
 def check_vllm_architecture(names: Sequence[str]) -> None:

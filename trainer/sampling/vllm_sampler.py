@@ -1,18 +1,15 @@
 """Samples with vLLM in the trial's own process. Weights are copied in memory after every update.
 
-This code supports the CUDA and CPU builds of vLLM. The GPU path and sleep mode have not been run on a GPU.
-`tests/upstream/test_vllm.py` has what it assumes of vLLM's internals.
+It needs a GPU, and has not run on one yet. The tests run vLLM on a CPU (`tests/vllm_on_cpu.py`), and
+`tests/upstream/test_vllm.py` has what this code assumes of vLLM.
 
 vLLM is imported in functions and isolated (`vllm_isolation`), because it changes the process that imports it.
 """
 
 from __future__ import annotations
 
-import gc
-import logging
-import math
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -39,10 +36,9 @@ from minrl.trainer.rollout import Continuation, Problem, Rollout
 from minrl.trainer.sampling.multi_turn.stopping import make_stop_check
 from minrl.trainer.sampling.vllm_isolation import VllmIsolation, import_vllm_class
 from minrl.trainer.sampling.vllm_limits import (
+    MAX_RUNNING,
     MIN_RUNNING,
-    check_cpu_head_size,
     check_deterministic_support,
-    check_sleep_mode,
     check_vllm_architecture,
     check_vllm_model_config,
     choose_max_running_responses,
@@ -50,23 +46,12 @@ from minrl.trainer.sampling.vllm_limits import (
     count_weight_bytes,
 )
 from minrl.trainer.sampling.vllm_stopping import generate_until_stop
-from minrl.trainer.sampling.vllm_weights import CHECKED_MODEL_TYPES, WeightFingerprint
-from minrl.trainer.sampling.vllm_workarounds import protect_transformers_classes, release_weights, reset_expert_kernels
+from minrl.trainer.sampling.vllm_weights import CHECKED_MODEL_TYPES, WeightFingerprint, release_weights
 
 if TYPE_CHECKING:
     from vllm import SamplingParams
 
-log = logging.getLogger(__name__)
-
 SLEEP_TAGS = ("weights", "kv_cache")  # what sleep mode removes from the GPU, by the names for wake_up
-SECOND_SLEEPING_ENGINE = "one instance per process"  # in vLLM's error
-# Defaults of the CPU build, written out because the size of the cache depends on them: responses that are sampled at
-# once, and prompt tokens that are processed at once.
-MAX_NUM_SEQS = 256
-MAX_BATCHED_TOKENS = 4096
-BLOCK_SIZE = (
-    32  # tokens in a block of the CPU's cache. Responses share only whole blocks of a prompt, so 128 is too many.
-)
 
 
 class VllmSampler:
@@ -75,11 +60,10 @@ class VllmSampler:
     Every response has its own seed, derived from the call's seed, its problem's id and its sample index. So a response
     does not depend on the other problems in the batch, and variants with the same seed are paired response by response.
 
-    On a CPU, the cache holds `tokens` tokens of prompts and responses, for prompts of `prompt_tokens`. More or longer
-    responses wait until others have ended. On a GPU, vLLM takes rollout.gpu_memory_utilization of the memory. If other
-    trials use the GPU (`shared`), the size of the cache is calculated: vLLM would measure the free memory, and fail if
-    another process frees some meanwhile. With `same_bits`, a response on a GPU does not depend on the others in its
-    batch even in rounding, which costs time. `ranks` samplers share the responses of a step.
+    vLLM takes rollout.gpu_memory_utilization of the GPU's memory. If other trials use the GPU (`shared`), the size of
+    the cache is calculated: vLLM would measure the free memory, and fail if another process frees some meanwhile. With
+    `same_bits`, a response does not depend on the others in its batch even in rounding, which costs time. `ranks`
+    samplers share the responses of a step.
 
     With an `adapter_rank`, it applies LoRA adapters of that rank without merging them (`vllm_adapters`).
 
@@ -95,7 +79,6 @@ class VllmSampler:
         config: RolloutConfig,
         dtype: torch.dtype,
         device: torch.device,
-        tokens: int,
         prompt_tokens: int,
         same_bits: bool = False,
         shared: bool = False,
@@ -104,9 +87,8 @@ class VllmSampler:
     ) -> None:
         self._tokenizer = tokenizer
         self._config = config
-        self._on_cpu = on_cpu = device.type == "cpu"
-        check_deterministic_support(same_bits, on_cpu)
-        self._guest = VllmIsolation(on_cpu, same_bits)
+        check_deterministic_support(same_bits)
+        self._guest = VllmIsolation(same_bits)
         self._asleep: set[str] = set()
         self._adaptable: set[str] = set()  # names of weights
         self._is_kept_awake = False
@@ -118,9 +100,7 @@ class VllmSampler:
         self._eos_ids = get_eos_token_ids(read_generation_config(base, hf_config), hf_config, tokenizer)
         self._length_limits = compute_length_limits(config, get_context_length(hf_config), str(base), prompt_tokens)
         length = self._length_limits.tokens + self._length_limits.response_limit(self._length_limits.tokens)
-        check_sleep_mode(config.sleep, on_cpu)
-        check_vllm_model_config(hf_config.to_dict(), on_cpu)
-        check_cpu_head_size(_head_dim(hf_config), on_cpu, of_toy=False)
+        check_vllm_model_config(hf_config.to_dict())
         check_vllm_architecture(hf_config.architectures or ())
         options: dict[str, Any] = {
             "model": str(resolve_model_folder(base) if must_load_from_cache(base) else base),
@@ -132,34 +112,20 @@ class VllmSampler:
             "skip_tokenizer_init": True,
             "enable_sleep_mode": config.sleep,
             "use_tqdm_on_load": False,
+            "weight_transfer_config": {"backend": "inproc"},
         }
         if config.temperature != 1:  # log-probabilities after temperature, not before
             options["logprobs_mode"] = "processed_logprobs"
-        if on_cpu:
-            blocks = count_kv_cache_blocks(tokens, prompt_tokens + config.max_response_length, length)
-            options |= {
-                "enforce_eager": True,
-                "kv_cache_memory_bytes": blocks * BLOCK_SIZE * _kv_bytes_per_token(hf_config, dtype),
-                "block_size": BLOCK_SIZE,
-                "max_num_seqs": MAX_NUM_SEQS,
-                # With a prompt in parts, a sampled token must sometimes be discarded, and only CUDA can then reset the
-                # random generator. So prompts are processed whole, and one step can take the longest.
-                "enable_chunked_prefill": False,
-                "max_num_batched_tokens": max(MAX_BATCHED_TOKENS, length),
-            }
-        else:
-            options |= build_gpu_options(config, hf_config, dtype, torch.cuda.mem_get_info(device)[1], ranks, shared)
+        options |= build_gpu_options(config, hf_config, dtype, torch.cuda.mem_get_info(device)[1], ranks, shared)
         with self._guest():
             import_vllm_class()
-            if hf_config.model_type not in CHECKED_MODEL_TYPES:  # for which vLLM has its own classes
-                protect_transformers_classes()
             if adapter_rank:
                 from minrl.trainer.sampling.vllm_adapters import build_adapter_options, list_adaptable_weights
 
-                self._llm = _start_vllm_engine(options | build_adapter_options(adapter_rank), on_cpu)
+                self._llm = _start_vllm_engine(options | build_adapter_options(adapter_rank))
                 [self._adaptable] = self._llm.apply_model(list_adaptable_weights)
             else:
-                self._llm = _start_vllm_engine(options, on_cpu)
+                self._llm = _start_vllm_engine(options)
             self._sleep()  # the engine is built next and needs the memory
 
     def sample(
@@ -207,20 +173,16 @@ class VllmSampler:
     def load_weights(self, weights: NamedWeights) -> None:
         """Copies `weights`, in layer order and with tied ones under each of their names.
 
-        vLLM treats a tied head as separate while it reloads. If it were missing, vLLM would silently keep the old one.
         Raises `SyncError` if vLLM has other weights afterwards.
         """
         fingerprint = WeightFingerprint(self._dtype)
         adapters: dict[str, LoraAdapter] = {}
         with self._guest():
             self._wake("weights")
-            if self._on_cpu:
-                self._llm.apply_model(reset_expert_kernels)
             base_weights = fingerprint.record_weights(self._split_off_adapters(weights, adapters))
-            # Without an iterator, this call would silently read the base model from disk again.
-            self._llm.collective_rpc(
-                "reload_weights", kwargs={"weights_iterator": self._guest.iter_with_trainer_groups(base_weights)}
-            )
+            self._llm.start_weight_update()
+            self._llm.update_weights({"update_info": {"weights": self._guest.iter_with_trainer_groups(base_weights)}})
+            self._llm.finish_weight_update()
             differing = self._llm.apply_model(fingerprint.find_mismatched_weights)[0] if self._checks_weights else []
             if self._adaptable:
                 from minrl.trainer.sampling.vllm_adapters import find_mismatched_adapters, set_adapters
@@ -255,15 +217,12 @@ class VllmSampler:
         """Frees the engine's memory. A second call does nothing."""
         if not hasattr(self, "_llm"):
             return
-        from vllm.distributed import cleanup_dist_env_and_memory
-
         with self._guest():
             with suppress(RuntimeError):  # after lack of memory, which is the error to report
                 self._wake(*SLEEP_TAGS)  # CUDA's allocator would release sleeping memory a second time
                 self._llm.apply_model(release_weights)
             self._llm.llm_engine.engine_core.shutdown()
             del self._llm
-            cleanup_dist_env_and_memory()  # older versions do not do this at shutdown
 
     def _build_sampling_params(
         self, seed: int, options: SamplingOptions, prompt: Sequence[int], problem: Problem
@@ -310,10 +269,8 @@ class VllmSampler:
         self._asleep = set(SLEEP_TAGS)
 
     def _wake(self, *parts: str) -> None:
-        if self._asleep.intersection(parts):  # older versions do not free torch's cache, which counts as used
+        if self._asleep.intersection(parts):  # vLLM frees torch's cache when it wakes up
             update_peak_gpu_memory()
-            gc.collect()
-            torch.cuda.empty_cache()
         for part in parts:
             if part in self._asleep:
                 self._llm.wake_up(tags=[part])
@@ -325,7 +282,13 @@ def build_gpu_options(
 ) -> dict[str, Any]:
     """How vLLM divides its share of a GPU with `gpu_bytes` of memory, as arguments of its engine."""
     memory, weights = int(gpu_bytes * config.gpu_memory_utilization), count_weight_bytes(hf_config, dtype)
-    options: dict[str, Any] = {"gpu_memory_utilization": config.gpu_memory_utilization}
+    options: dict[str, Any] = {
+        "gpu_memory_utilization": config.gpu_memory_utilization,
+        # CUDA graphs up to `max_num_seqs`. On most GPUs, vLLM would decode more than 512 responses without a graph.
+        "compilation_config": {"max_decode_cudagraph_capture_requests": MAX_RUNNING},
+        # That cache would limit the memory of PyTorch in the whole process, and so also the trainer's.
+        "enable_extensible_kv_cache": False,
+    }
     running = MIN_RUNNING
     # A recurrent layer needs a block of the cache for each response, and vLLM does not start if it has too few.
     if not has_recurrent_layers(hf_config.to_dict()):
@@ -336,34 +299,25 @@ def build_gpu_options(
     return options
 
 
-def _start_vllm_engine(options: dict[str, Any], on_cpu: bool) -> Any:
+def _start_vllm_engine(options: dict[str, Any]) -> Any:
     """Starts the engine. Errors of vLLM become a one-line `ConfigError`."""
-    try:
-        return import_vllm_class()(**options)
-    except AssertionError as error:
-        if SECOND_SLEEPING_ENGINE not in str(error):
-            raise
-        raise ConfigError(
-            "vLLM's sleep mode allows only one model in a process: restart Python, or set rollout.sleep=false"
-        ) from error
-    except ValueError as error:
-        reason = " ".join(str(error).split())
-        setting = "rollout.max_tokens_in_flight" if on_cpu else "rollout.gpu_memory_utilization"
-        raise ConfigError(f"vLLM cannot run this model here (see {setting}): {reason}") from error
+    from vllm.distributed import cleanup_dist_env_and_memory
+
+    with ExitStack() as after_failure:
+        after_failure.callback(cleanup_dist_env_and_memory)  # or no later engine of this process could start
+        try:
+            llm = import_vllm_class()(**options)
+        except ValueError as error:
+            reason = " ".join(str(error).split())
+            raise ConfigError(
+                f"vLLM cannot run this model here (see rollout.gpu_memory_utilization): {reason}"
+            ) from error
+        after_failure.pop_all()
+    return llm
 
 
 def _head_dim(hf_config: PretrainedConfig) -> int:
     return int(getattr(hf_config, "head_dim", None) or hf_config.hidden_size // hf_config.num_attention_heads)
-
-
-def count_kv_cache_blocks(tokens: int, typical_length: int, longest: int) -> int:
-    """The blocks that the cache needs for `tokens` tokens, or for one response of the `longest` length.
-
-    `typical_length` is that of a prompt with its response. Each response uses whole blocks. vLLM keeps one more block
-    for positions where nothing is written.
-    """
-    rows = min(MAX_NUM_SEQS, math.ceil(tokens / typical_length))
-    return max(rows * math.ceil(typical_length / BLOCK_SIZE), math.ceil(longest / BLOCK_SIZE)) + 1
 
 
 def _kv_bytes_per_token(hf_config: PretrainedConfig, dtype: torch.dtype) -> int:

@@ -1,7 +1,7 @@
-"""Checks that vLLM has the weights that it was given, by comparing a few columns of every matrix.
+"""Checks that vLLM has the weights that it was given, and frees them at its end.
 
-The log-probabilities of `trainer.step.sync_check` cannot show this in bfloat16. There, rounding differs as much as a
-policy that is a hundred steps old.
+The check compares a few columns of every matrix. The log-probabilities of `trainer.step.sync_check` cannot replace it
+in bfloat16. There, rounding differs as much as a policy that is a hundred steps old.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -39,7 +39,7 @@ class WeightFingerprint:
                 names.append(name)
                 continue
             expected = torch.cat([self._values[source] for source in sources])
-            actual = _read_vllm_columns(model.get_submodule(name.rpartition(".")[0]), parameter, expected)
+            actual = _first_columns(parameter)
             if not torch.equal(actual[: len(expected)].cpu(), expected.cpu()):  # vLLM pads the vocabulary
                 names.append(name)
         return names
@@ -55,14 +55,14 @@ def to_hf_weight_names(name: str, packed_modules: Mapping[str, list[str]]) -> li
     return [".".join([*path, part, kind]) for part in packed_modules.get(module, [module])]
 
 
-def _read_vllm_columns(layer: Any, parameter: Tensor, expected: Tensor) -> Tensor:
-    """The first columns of a weight, as vLLM computes with them.
+def release_weights(model: Any) -> None:
+    """Empties the weights and adapters of a model that is no longer used, because compiled code may keep its layers.
 
-    The CPU build multiplies with a rearranged copy of a matrix. Unit vectors then give its columns.
+    Buffers stay, because vLLM shares the rotary embedding between models.
     """
-    if expected.dim() == 1 or not hasattr(layer, "cpu_linear"):
-        return _first_columns(parameter)
-    width = getattr(layer, "input_size", None) or layer.embedding_dim
-    unit_vectors = torch.eye(NUM_COLUMNS, width, dtype=expected.dtype)
-    columns: Tensor = layer.cpu_linear(unit_vectors, parameter, None).T
-    return columns
+    for layer in model.modules():
+        weights = list(layer.parameters(recurse=False))
+        if hasattr(layer, "adapter_sources"):
+            weights += [layer.adapter_down, layer.adapter_up]
+        for weight in weights:
+            weight.data = weight.data.new_empty(0)

@@ -31,7 +31,7 @@ from minrl.trainer.config.machine import (
     check_enough_gpus,
     check_gpu_has_bfloat16,
     check_peft_installed,
-    check_vllm_installed,
+    check_vllm_available,
     check_wandb_installed,
     find_local_model_folder,
     find_missing_compilers,
@@ -72,7 +72,7 @@ class Workload:
 def check_trial_machine(config: TrialConfig, runs_dir: Path) -> None:
     """Raises `UnsuitableMachineError` with all problems if a single trial cannot start here."""
     findings = [*find_setup_problems([config]), *find_local_misfits([config])]
-    for check in (check_vllm_installed, check_peft_installed, check_wandb_installed):
+    for check in (check_vllm_available, check_peft_installed, check_wandb_installed):
         try:
             check(config)
         except MissingError as error:

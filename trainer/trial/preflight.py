@@ -28,7 +28,7 @@ from minrl.trainer.config.hub import find_cached_model_folder
 from minrl.trainer.config.machine import (
     check_models_available,
     check_peft_installed,
-    check_vllm_installed,
+    check_vllm_available,
     check_wandb_installed,
     find_local_model_folder,
 )
@@ -43,7 +43,6 @@ from minrl.trainer.data.check import TOY_MODEL_LABEL, check_data, find_model_fil
 from minrl.trainer.data.heldout_sample import select_validation_problems
 from minrl.trainer.models.config_files import (
     read_architectures,
-    read_attention_head_size,
     read_context_length,
     read_model_json,
     require_eos_token,
@@ -53,12 +52,7 @@ from minrl.trainer.models.prompt_lengths import LengthLimits, compute_length_lim
 from minrl.trainer.models.prompts import check_chat_template, check_template_kwargs, render_prompt_from_files
 from minrl.trainer.rewards.reward_functions import check_reward_functions
 from minrl.trainer.rollout import Problem
-from minrl.trainer.sampling.vllm_limits import (
-    check_cpu_head_size,
-    check_sleep_mode,
-    check_vllm_architecture,
-    check_vllm_model_config,
-)
+from minrl.trainer.sampling.vllm_limits import check_vllm_architecture, check_vllm_model_config
 from minrl.trainer.trial.forecast.shapes import SHIPPED_CONFIGS_DIR, find_model_config_file
 from minrl.trainer.trial.machine_needs import check_trial_machine
 
@@ -115,20 +109,12 @@ def _find_config_folder(path: str | None) -> Path | None:
 
 
 def check_vllm_supports_model(config: TrialConfig) -> None:
-    """Raises `ConfigError` for a model or a setting that vLLM does not support, before a base is trained for it."""
+    """Raises `ConfigError` for a model that vLLM does not support."""
     if config.rollout.backend is not GeneratorBackend.vllm:
         return
-    on_cpu = config.resources.gpus <= 0
-    check_sleep_mode(config.rollout.sleep, on_cpu)
-    folder = _find_config_folder(config.model.path)
-    if folder is not None:
-        check_vllm_model_config(read_model_json(folder, "config.json"), on_cpu)
-        size = read_attention_head_size(folder)
-        if size is not None:
-            check_cpu_head_size(size, on_cpu, of_toy=False)
+    if (folder := _find_config_folder(config.model.path)) is not None:
+        check_vllm_model_config(read_model_json(folder, "config.json"))
         check_vllm_architecture(read_architectures(folder))
-    elif not is_pretrained(config.model):
-        check_cpu_head_size(config.model.hidden_size // config.model.num_heads, on_cpu, of_toy=True)
 
 
 def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
@@ -312,7 +298,7 @@ def make_preflight_checks() -> PreflightChecks:
     weights = partial(check_model_trainable, passed=set())
     return (
         lambda config: check_torch_packages(),
-        check_vllm_installed,
+        check_vllm_available,
         check_peft_installed,
         check_wandb_installed,
         check_custom_algorithm,

@@ -15,7 +15,7 @@ from minrl.sweeps.planning.trials import expand_to_trials, read_plan
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.config.device import pick_device
-from minrl.trainer.config.machine import ADAPTER_DIR, check_adapter_merged
+from minrl.trainer.config.machine import ADAPTER_DIR, can_use_vllm, check_adapter_merged
 from minrl.trainer.config.schema import AlgorithmConfig, needs_base_training
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.engines.distributed.launch import LocalLauncher
@@ -191,7 +191,7 @@ def _load_policy_weights(path: Path, base: Path, policy: torch.nn.Module) -> Map
 def _make_single_process_config(config: TrialConfig) -> TrialConfig:
     """Removes what only training needs. The type of reward stays, because it decides the kinds of response."""
     rollout = _with_all_scores(config).rollout
-    if rollout.backend is GeneratorBackend.vllm and find_module("vllm") is None:
+    if rollout.backend is GeneratorBackend.vllm and not (can_use_vllm(config) and find_module("vllm")):
         rollout = replace(rollout, backend=GeneratorBackend.transformers)
     return replace(
         config,

@@ -1,4 +1,4 @@
-"""The first three commands of the paper's study, with vLLM, ZeRO-3 on two ranks, and prompts of the real lengths."""
+"""The first three commands of the paper's study, with ZeRO-3 on two ranks, and prompts of the real lengths."""
 
 import json
 
@@ -6,13 +6,12 @@ import pytest
 
 from tests.small_model import write_copies, write_model
 
-pytestmark = [pytest.mark.vllm, pytest.mark.deepspeed]
+pytestmark = pytest.mark.deepspeed
 
 
 @pytest.mark.timeout(1200)
 @pytest.mark.usefixtures("store_of_runs")
 def test_the_largest_scale_passes_its_rehearsal_without_gpus(minrl, tmp_path):
-    pytest.importorskip("vllm")
     write_model(tmp_path / "model", positions=4096)
     write_copies(tmp_path / "copies", longest=1240)  # OlympiadBench has a prompt of about 1,340 tokens
     assert minrl("init", "paper", "--scale", "paper_qwen_7b", "model.path=model", "task.params.processes=1")[0] == 0
@@ -27,4 +26,4 @@ def test_the_largest_scale_passes_its_rehearsal_without_gpus(minrl, tmp_path):
     assert trial["measured"]["longest_trained_tokens"] > 4000
     assert trial["measured"]["float32_gradient_difference"] < 1e-4
     assert "8 ranks (it used 2)" in report["not_checked"]
-    assert not any(line.startswith("vLLM") for line in report["not_checked"])
+    assert any(line.startswith("vLLM") for line in report["not_checked"])

@@ -3,9 +3,9 @@
 import gc
 import shutil
 import weakref
-from contextlib import closing, nullcontext
+from contextlib import closing
 from dataclasses import replace
-from importlib.util import find_spec
+from unittest.mock import Mock
 
 import pytest
 import torch
@@ -20,17 +20,22 @@ from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.lora import load_training_models, trainable_parameters
 from minrl.trainer.models.saving import copy_base_model_files
 from minrl.trainer.rollout import Problem
-from minrl.trainer.sampling import vllm_sampler
 from minrl.trainer.sampling.build import build_sampler, build_saved_model_sampler
 from minrl.trainer.sampling.weight_reloading import WeightReloadingSampler
 from minrl.trainer.trial.rehearsal.adapter_check import AdapterComparison, compare_large_adapter
 from minrl.trainer.trial.rehearsal.job import RehearsalError
+from tests import vllm_on_cpu
 from tests.simulated_gpu import break_adapters, discard_tensors
 
 CPU = torch.device("cpu")
-SETTINGS = ("model.num_layers=1", "model.num_heads=2", "model.lora_rank=3", "engine.dtype=bfloat16")
-PROBLEMS = [Problem(f"p{i}", f"{i}+{7 * i}=", "", "set", "level") for i in range(8)]
-NEEDS_VLLM = [pytest.mark.vllm, pytest.mark.skipif(find_spec("vllm") is None, reason="vLLM is not installed")]
+SETTINGS = (
+    "model.num_layers=1",
+    "model.num_heads=2",
+    "model.lora_rank=3",
+    "engine.dtype=bfloat16",
+    "rollout.max_response_length=8",
+)
+PROBLEMS = [Problem(f"p{i}", f"{i}+{7 * i}=", "", "set", "level") for i in range(4)]
 
 
 def adapted_engine(config, base, size=0.02):
@@ -52,7 +57,7 @@ def distance(engine, rollouts):
     return (sampled - torch.cat(engine.score(rollouts).logprobs)).abs().mean()
 
 
-@pytest.mark.parametrize("sampler", ["native", "transformers", pytest.param("vllm", marks=NEEDS_VLLM)])
+@pytest.mark.parametrize("sampler", ["native", "transformers", pytest.param("vllm", marks=pytest.mark.vllm)])
 def test_a_saved_policy_samples_exactly_like_its_trial(sampler, tmp_path):
     config, base, saved = compose([*SETTINGS, f"rollout={sampler}"]), tmp_path / "base", tmp_path / "policy"
     engine = adapted_engine(config, base)
@@ -65,12 +70,14 @@ def test_a_saved_policy_samples_exactly_like_its_trial(sampler, tmp_path):
         assert distance(engine, in_trial) < distance(engine, untrained) / 20
     engine.save_policy(saved)
     copy_base_model_files(base, saved)
-    without_lora = compose(["model.num_heads=2", "engine.dtype=bfloat16", f"rollout={sampler}"])
+    without_lora = compose(
+        ["model.num_heads=2", "rollout.max_response_length=8", "engine.dtype=bfloat16", f"rollout={sampler}"]
+    )
     with closing(build_saved_model_sampler(without_lora, str(saved), CPU, prompt_tokens=8)) as generator:
         assert sample(generator) == in_trial
 
 
-@pytest.mark.parametrize("sampler", [pytest.param("vllm", marks=NEEDS_VLLM)])
+@pytest.mark.parametrize("sampler", [pytest.param("vllm", marks=pytest.mark.vllm)])
 def test_adapters_that_vllm_cannot_apply_are_only_merged_in_float32(sampler, tmp_path):
     def open_without_lora(dtype):
         config = compose([*SETTINGS, "model.lora_rank=0", f"rollout={sampler}", f"engine.dtype={dtype}"])
@@ -86,10 +93,12 @@ def test_adapters_that_vllm_cannot_apply_are_only_merged_in_float32(sampler, tmp
 
 
 @pytest.mark.parametrize("dtype", ["bfloat16", "float32"])
-@pytest.mark.parametrize("sampler", ["native", "transformers", pytest.param("vllm", marks=NEEDS_VLLM)])
+@pytest.mark.parametrize("sampler", ["native", "transformers", pytest.param("vllm", marks=pytest.mark.vllm)])
 def test_one_sampler_evaluates_adapters_and_their_base_like_merged_models(sampler, dtype, tmp_path):
     base, sizes = tmp_path / "base", {"first": 0.02, "second": 0.04, "untrained": 0.0}
-    config = compose(["model.num_heads=2", f"engine.dtype={dtype}", f"rollout={sampler}"])
+    config = compose(
+        ["model.num_heads=2", "rollout.max_response_length=8", f"engine.dtype={dtype}", f"rollout={sampler}"]
+    )
     for name, size in sizes.items():
         adapted_engine(compose(SETTINGS), base, size).save_policy(tmp_path / name, False)
     adapted_engine(compose(SETTINGS), base, sizes["second"]).save_policy(tmp_path / "merged")
@@ -113,7 +122,7 @@ def test_one_sampler_evaluates_adapters_and_their_base_like_merged_models(sample
         resolve_evaluated_model(str(tmp_path / "first"), tmp_path)
 
 
-@pytest.mark.parametrize("sampler", [pytest.param("vllm", marks=NEEDS_VLLM)])
+@pytest.mark.parametrize("sampler", [pytest.param("vllm", marks=pytest.mark.vllm)])
 def test_vllm_reads_adapters_back_and_frees_its_layers(sampler, tmp_path, monkeypatch):
     config = compose([*SETTINGS, f"rollout={sampler}"])
     engine = adapted_engine(config, tmp_path)
@@ -131,7 +140,7 @@ def test_vllm_reads_adapters_back_and_frees_its_layers(sampler, tmp_path, monkey
     assert kept.weight.numel() == kept.adapter_up.numel() == 0
 
 
-@pytest.mark.parametrize("fault", [pytest.param(fault, marks=NEEDS_VLLM) for fault in ("zeroed", "stale")])
+@pytest.mark.parametrize("fault", [pytest.param(fault, marks=pytest.mark.vllm) for fault in ("zeroed", "stale")])
 def test_the_rehearsal_finds_a_wrong_adapter_in_vllm_after_a_sleep(fault, tmp_path, monkeypatch):
     config = compose([*SETTINGS, "rollout=vllm"])
     engine = adapted_engine(config, tmp_path, size=1e-4)
@@ -152,21 +161,30 @@ def test_the_rehearsal_finds_a_wrong_adapter_in_vllm_after_a_sleep(fault, tmp_pa
         broken.check()
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize("sampler", [pytest.param("vllm", marks=NEEDS_VLLM)])
-def test_a_new_adapter_reaches_compiled_code(sampler, tmp_path, monkeypatch):
-    start = vllm_sampler._start_vllm_engine
-    monkeypatch.setattr(
-        vllm_sampler, "_start_vllm_engine", lambda options, on_cpu: start(options | {"enforce_eager": False}, on_cpu)
-    )
-    monkeypatch.setattr(torch.compiler, "set_stance", lambda stance: nullcontext())
+@pytest.mark.vllm
+@pytest.mark.parametrize("architecture", ["qwen2", pytest.param("llama", marks=pytest.mark.thorough)])
+def test_vllm_compiles_its_model_with_the_adapters_but_not_the_trainers(architecture, tmp_path, monkeypatch):
+    """For these families, both use the same class of transformers, which vLLM changes."""
+    monkeypatch.setitem(vllm_on_cpu.CPU_OPTIONS, "enforce_eager", False)
     monkeypatch.setenv("VLLM_CPU_CI_ENV", "1")  # traces the model, but builds no kernels
     monkeypatch.setenv("VLLM_CACHE_ROOT", str(tmp_path / "cache"))
-    config = compose([*SETTINGS, f"rollout={sampler}"])
-    engine = adapted_engine(config, tmp_path)
+    config = compose([*SETTINGS, "rollout=vllm", f"model.architecture={architecture}"])
+    earlier, tokens = adapted_engine(config, tmp_path), torch.tensor([[5, 6, 7]])
+    expected = earlier.policy(tokens).logits
     with closing(build_sampler(config, tmp_path, None, CPU, prompt_tokens=8)) as generator:
-        assert generator._llm.apply_model(lambda model: model.model.do_not_compile) == [False]
-        [comparison] = compare_large_adapter(engine, generator, config, (5, 6, 7))
+        later = adapted_engine(config, tmp_path / "later")
+        [comparison] = compare_large_adapter(later, generator, config, (5, 6, 7))
+        [decoder] = generator._llm.apply_model(lambda model: model.model)
+        assert decoder.compiled
+        for policy in (earlier.policy, later.policy):
+            [own], hook = (
+                [module for module in policy.modules() if type(module) is type(decoder)],
+                Mock(return_value=None),
+            )
+            with torch.compiler.set_stance("fail_on_recompile"), own.register_forward_hook(hook):
+                assert torch.equal(policy(tokens).logits, expected)
+            hook.assert_called_once()  # ZeRO-3 works with hooks
+            assert not any(type(module).__module__.startswith("vllm") for module in policy.modules())
     comparison.check()
     assert comparison.is_conclusive
 

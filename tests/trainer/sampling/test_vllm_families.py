@@ -1,7 +1,6 @@
 """vLLM samples from the trained weights of each family that the dry run accepts for it."""
 
 from contextlib import closing
-from importlib.util import find_spec
 
 import pytest
 import torch
@@ -18,7 +17,7 @@ from minrl.trainer.sampling.vllm_isolation import VllmIsolation
 from tests.model_families import FAMILIES, load_declared_class, update_once, write_family
 from tests.trainer.sampling.test_adapters import CPU, distance, sample
 
-pytestmark = [pytest.mark.vllm, pytest.mark.skipif(find_spec("vllm") is None, reason="vLLM is not installed")]
+pytestmark = pytest.mark.vllm
 SAMPLED = [
     pytest.param(name, marks=() if family.has_experts else pytest.mark.thorough)
     for name, family in FAMILIES.items()
@@ -56,11 +55,11 @@ def save_trained_policy(name, folder):
 
 @pytest.mark.parametrize("name", ["qwen3", "qwen3_5", "qwen3_5_moe", "qwen3_vl", "gemma3", "gemma4", "ministral3"])
 def test_vllm_maps_a_saved_adapter_to_the_layers_of_the_checkpoint(name, tmp_path):
-    """vLLM skips tensors with other names. Its CPU build cannot run most of these families."""
+    """vLLM skips tensors with other names. Most of these families cannot sample on a CPU."""
     if "vision_config" in FAMILIES[name].config:
         pytest.importorskip("torchvision")
     policy = save_trained_policy(name, tmp_path)
-    with VllmIsolation(on_cpu=True)():
+    with VllmIsolation()():
         from vllm import ModelRegistry
         from vllm.lora.utils import parse_fine_tuned_lora_name
         from vllm.model_executor.models.utils import WeightsMapper
@@ -75,7 +74,7 @@ def test_vllm_maps_a_saved_adapter_to_the_layers_of_the_checkpoint(name, tmp_pat
 
 def test_vllm_takes_the_settings_of_training_as_its_defaults(tmp_path):
     policy = save_trained_policy("qwen3", tmp_path)
-    with VllmIsolation(on_cpu=True)():
+    with VllmIsolation()():
         from vllm.config import ModelConfig
 
         config = ModelConfig(str(policy))
@@ -88,7 +87,7 @@ def test_vllm_serves_a_saved_adapter_with_its_own_lora(tmp_path, monkeypatch):
     policy, base, tokens = save_trained_policy("qwen3", tmp_path), tmp_path / "base", [5, 6, 7]
     start = vllm_sampler._start_vllm_engine
     lora = {"enable_lora": True, "max_logprobs": 128}
-    monkeypatch.setattr(vllm_sampler, "_start_vllm_engine", lambda options, on_cpu: start(options | lora, on_cpu))
+    monkeypatch.setattr(vllm_sampler, "_start_vllm_engine", lambda options: start(options | lora))
     config = compose([f"model.path={base}", "rollout=vllm", "engine.dtype=bfloat16", "rollout.max_response_length=12"])
     expected = load_declared_class(policy)(torch.tensor([tokens])).logits[0, -1].log_softmax(-1).tolist()
     gaps = []

@@ -124,9 +124,8 @@ def test_a_stateful_method_with_a_teacher_runs_on_two_ranks_and_resumes(
 @pytest.mark.thorough
 @pytest.mark.vllm
 def test_a_stateful_method_with_a_teacher_runs_with_vllm_and_resumes(module, tiny_config, bases_dir, tmp_path):
-    pytest.importorskip("vllm")
     module("everything", EVERYTHING)
-    wide = ("model.num_heads=1", "model.base.skill_steps=60")  # the CPU build needs heads of 32
+    wide = ("model.num_heads=1", "model.base.skill_steps=60")  # vLLM needs heads of 32
     other = f"model.others.teacher={ensure_base_model(tiny_config(), bases_dir)}"
     config = tiny_config(*LONGER, *wide, "rollout=vllm", "algorithm.step=everything:method", other)
     whole, parts = run(config, tmp_path / "whole", bases_dir), resumed(config, tmp_path / "parts", bases_dir)

@@ -8,8 +8,6 @@ from pathlib import Path
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.hub import find_cached_model_folder
 from minrl.trainer.engines.distributed.launch import LocalLauncher
@@ -19,7 +17,6 @@ from minrl.trainer.trial.preflight import (
     check_data_and_warn,
     check_model_can_generate,
     check_task,
-    check_vllm_supports_model,
 )
 
 Minrl = Callable[..., subprocess.CompletedProcess[str]]
@@ -176,39 +173,6 @@ def test_the_problems_of_a_task_are_made_once_for_all_trials_that_use_it() -> No
 def test_a_reward_that_the_task_cannot_give_is_refused(task: list[str]) -> None:
     with pytest.raises(ConfigError, match=r"algorithm.reward=score, but task spoken_task:Spoken does not grade"):
         check_task(compose([*task, "algorithm.reward=score"]))
-
-
-@pytest.mark.parametrize(
-    ("overrides", "told"),
-    [
-        (["model.num_heads=4"], r"no attention for heads of 16, .* set model.num_heads so that"),
-        (["model.num_heads=2", "rollout.sleep=true"], "rollout.sleep=true frees GPU memory, and there is no GPU"),
-    ],
-)
-def test_vllm_limits_are_checked_before_base_training(tmp_path: Path, overrides: list[str], told: str) -> None:
-    """It needs no vLLM, so a dry run tells it wherever it is looked at; on a GPU neither is refused."""
-    with pytest.raises(ConfigError, match=told):
-        check_vllm_supports_model(compose(["rollout=vllm", *overrides]))
-    check_vllm_supports_model(compose(["rollout=vllm", *overrides, "resources.gpus=1"]))
-    check_vllm_supports_model(compose(["rollout=vllm", "model.num_heads=2"]))
-    check_vllm_supports_model(compose([each for each in overrides if "sleep" not in each]))
-    sweep = tmp_path / "mine.yaml"
-    content = "name: mine\nseeds: [0]\nvariants: {grpo: [algorithm=grpo]}\n"
-    content += f"overrides: {json.dumps(['rollout=vllm', *overrides])}\n"
-    sweep.write_text(content)
-    with pytest.raises(ConfigError, match=f"variant grpo: .*{told}"):
-        expand_to_trials(load_spec(sweep), missing=[])
-    sweep.write_text(f"{content}resources: {{gpus: 1}}\n")
-    assert len(expand_to_trials(load_spec(sweep), missing=[])) == 1, "the sweep's own resources count"
-
-
-def test_the_heads_of_a_given_model_are_read_from_its_files(model: Path) -> None:
-    given = ["rollout=vllm", f"model.path={model}"]
-    with pytest.raises(ConfigError, match=r"no attention for heads of 16, .* take another model"):
-        check_vllm_supports_model(compose(given))
-    content = json.loads((model / "config.json").read_text())
-    (model / "config.json").write_text(json.dumps({**content, "head_dim": 64}))
-    check_vllm_supports_model(compose(given))
 
 
 @pytest.mark.parametrize("architecture", ["Qwen2ForSequenceClassification", "Qwen2Model", "BertForMaskedLM"])

@@ -17,7 +17,7 @@ from minrl.trainer.models.saving import copy_base_model_files, save_model
 from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 
 FALLBACK_TOKENIZER = HUB_NAMES["smollm2_135m"]
-LAYERS, HEADS, HEAD_SIZE = 2, 2, 32  # vLLM supports no smaller heads on a CPU
+LAYERS, HEADS, HEAD_SIZE = 2, 2, 32  # vLLM supports no smaller heads
 WIDTH = HEADS * HEAD_SIZE
 TINY_SIZES = {
     "hidden_size": WIDTH,
