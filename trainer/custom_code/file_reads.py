@@ -161,7 +161,8 @@ def _record_child_access(reads: dict[str, FileRead], access: ChildAccess) -> Non
         return
     elif is_database or access.stamp == read_file_stamp(path) or find_copied_source(path) is not None:
         _record_read(reads, path, is_database)
-    elif access.stamp is not None and path not in reads and os.path.isfile(path):  # the version that it read is gone
+    elif access.stamp not in (None, reads[path].stamp if path in reads else None) and os.path.isfile(path):
+        # The version that it has read is gone, so the stamp stands for it.
         reads[path] = FileRead(hash_content(repr(access.stamp).encode()), access.stamp)
 
 

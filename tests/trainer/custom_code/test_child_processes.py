@@ -189,6 +189,10 @@ def test_the_origin_gets_the_version_of_each_file_that_a_child_has_read():
         load("grader.py")("spawn")
         edit(["edited.txt"])
         versions = {os.path.relpath(path): read.version for path, read in list_loaded_files().items()}
+        edit(["same.txt"])  # an edit that only a child sees, and that is undone
+        load("grader.py")("spawn")
+        edit(["same.txt"])
+        assert list_loaded_files()[os.path.abspath("same.txt")].version != versions["same.txt"]
     assert versions.keys() == {"grader.py", "marks.py", "same.txt", "edited.txt"}
     assert [name for name in versions if versions[name] != read_file_version(name)] == ["edited.txt"]
 
