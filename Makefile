@@ -77,7 +77,7 @@ flash-attn: ## Add flash-attn to GPU_VENV if it builds and passes a test on the 
 # `===` rules out the builds of torch for CPUs, which some indexes offer under the same version.
 gpu-lock: $(STAMP) ## Rewrite constraints-gpu.txt with the newest versions that pyproject.toml allows
 	$(BIN)/uv pip compile pyproject.toml $(addprefix --extra=,$(LOCKED_EXTRAS)) --group gpu-tests --upgrade --quiet --no-annotate \
-		--python-platform x86_64-manylinux_2_35 --custom-compile-command "make gpu-lock" --output-file constraints-gpu.txt
+		--python $(BIN)/python --python-platform x86_64-manylinux_2_35 --custom-compile-command "make gpu-lock" --output-file constraints-gpu.txt
 	sed -i 's/^torch==/torch===/' constraints-gpu.txt
 
 develop: $(DEVELOP) ## Add what tests and types need; the targets below do so by themselves
