@@ -141,7 +141,7 @@ test-vllm: export CUDA_VISIBLE_DEVICES :=
 test-vllm: install-gpu ## The trainer's core and the tests with vLLM, in GPU_VENV but on a CPU
 	$(ADD_GPU_TEST_TOOLS)
 	$(PYTEST) -n 2 $(BY_FILE) --durations 5 -m core $(TORCH_TESTS)
-	$(PYTEST) -n 2 $(BY_FILE) --durations 10 -m "(vllm or both_transformers) and not (core or $(ELSEWHERE))$(CHOSEN)"
+	$(PYTEST) -n 2 $(BY_FILE) --durations 10 -m "(vllm or both_environments) and not (core or $(ELSEWHERE))$(CHOSEN)"
 
 test-package: ## Build both wheels, install them, and use them without this folder
 	$(call CREATE_ENVIRONMENT,$(AWKWARD_VENV))

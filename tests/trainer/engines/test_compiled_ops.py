@@ -28,7 +28,7 @@ cpp_extension.load("small", [sys.argv[1]])
 
 @pytest.mark.thorough
 @pytest.mark.long
-@pytest.mark.both_transformers
+@pytest.mark.both_environments
 @pytest.mark.skipif(shutil.which("g++") is None, reason="there is no compiler")
 def test_a_build_that_was_killed_is_made_again_by_the_next_process(tmp_path: Path) -> None:
     """A real build, killed while it is under way; then two processes at once, of which one waits for the other."""
@@ -54,7 +54,7 @@ def test_a_build_that_was_killed_is_made_again_by_the_next_process(tmp_path: Pat
 
 
 @pytest.mark.long
-@pytest.mark.both_transformers
+@pytest.mark.both_environments
 @pytest.mark.skipif(shutil.which("g++") is None, reason="there is no compiler")
 def test_an_operator_builds_if_the_path_of_torch_has_spaces_and_brackets(tmp_path, monkeypatch):
     libraries, source = tmp_path / "My Projects (1) größe", tmp_path / "small.cpp"

@@ -13,7 +13,7 @@ from minrl.trainer.models.loading import inspect_model, load_checked_model, load
 from minrl.trainer.sampling.vllm_limits import count_weight_bytes
 from tests.small_model import write_model
 
-pytestmark = pytest.mark.both_transformers
+pytestmark = pytest.mark.both_environments
 
 
 @pytest.mark.parametrize(("variables", "expected"), [({}, "NO"), ({"USE_HUB_KERNELS": "YES"}, "YES")])

@@ -15,7 +15,7 @@ from minrl.trainer.models.prompts import (
 )
 from minrl.trainer.rollout import Problem
 
-pytestmark = pytest.mark.both_transformers
+pytestmark = pytest.mark.both_environments
 
 TEMPLATE = (
     "{% for message in messages %}[{{ message.role }}]{{ message.content }}{% endfor %}"

@@ -22,7 +22,7 @@ from minrl.trainer.models.saving import copy_base_model_files, save_model
 from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 
-pytestmark = pytest.mark.both_transformers
+pytestmark = pytest.mark.both_environments
 
 # As an instruction model has it: two ends, and settings for users that no sample of a training may take.
 GENERATION = {"eos_token_id": [1, 40], "pad_token_id": 1, "do_sample": True, "temperature": 0.6, "top_k": 1}
