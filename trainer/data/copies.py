@@ -19,6 +19,7 @@ from minrl.trainer.data.questions import (
     LATEX_SPACING,
     MIN_EMBEDDED_TOKENS,
     Question,
+    Template,
     contains_question,
     find_template,
     parse_question,
@@ -157,7 +158,7 @@ class _QuestionIndex:
             if core:  # a question that is shorter than a run is found by its first token
                 self._by_rarest_run[self._find_rarest_run(core) or core[0]].append(index)
 
-    def find_wrapped(self, row: Row, template: Collection[str]) -> list[int]:
+    def find_wrapped(self, row: Row, template: Template) -> list[int]:
         """template: that of the row's set. Without an answer, the questions must be equal apart from the templates."""
         question = parse_question(_join_texts(row), template, bool(row.answer))
         equal = {index for letters in _list_letters(question) for index in self._by_letters.get(letters, ())}

@@ -70,6 +70,62 @@ def test_a_question_must_be_whole(trained, held, is_copy):
 
 
 @pytest.mark.parametrize(
+    ("longer", "question"),
+    [
+        ("What is the smallest prime factor of 1024?", "What is the smallest prime?"),
+        ("Question: What is the smallest prime factor? Think step by step.", "Q: what is the smallest prime"),
+        ("In base 10, what is 3 * 4 rounded up to a multiple of 6?", "What is 3 * 4?"),
+        ("In base 16, what is 2 + 3?", "What is 2 + 3?"),
+        ("What is the absolute value of 2+3?", "2+3"),
+        ("Find x if x + 3 = 10y and y = 1.", "Find x if x + 3 = 10."),
+        ("Solve x + 2 = 5, where x is a prime.", "Solve x + 2 = 5."),
+        ("Compute 5! / 1", "Compute 5!"),
+        ("How many sides does a hexagon have more than a circle?", "How many sides does a hexagon have?"),
+        ("Ann has 5 pens. How many has she after she buys and sells one?", "Ann has 5 pens. How many has she?"),
+        ("Only one half of the class has 5 pens. Is it so?", "The class has 5 pens. Is it so?"),
+        ("小明有几个苹果和梨", "小明有几个苹果"),
+    ],
+)
+def test_a_part_of_a_longer_sentence_is_another_question(longer, question):
+    assert find_pairs([make_row(longer)], [make_row(question)]) == []
+    assert find_pairs([make_row(question)], [make_row(longer)]) == []
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        "Solve this: {}",
+        "Q:{}?A:",
+        "Rechne genau {} Antworte kurz",
+        "Can you tell me {}, please",
+        "Problem 7 {} (5 points)",
+        "{}, and give your answer to 2 places",
+        "{} let's think step by step",
+        "{}/no_think",
+        "{}? Then check it.",
+        '{{"input": "{}", "level": 3}}',
+        "{} factor of 8? No. {}?",
+    ],
+)
+def test_a_whole_question_needs_no_punctuation_around_it(form):
+    question = "What is the smallest prime"
+    for text in [question] if "Rechne" in form else [question, question.lower()]:
+        wrapped, plain = make_row(form.format(text, text)), make_row(f"{question}?")
+        assert find_pairs([wrapped], [plain]) == find_pairs([plain], [wrapped]) == [(0, 0)]
+
+
+def test_the_words_of_a_template_may_lead_into_the_question():
+    train = [make_row(f"Berechne bitte {n}+3", n + 3) for n in range(5)]
+    assert find_pairs(train, [make_row("2+3")]) == [(2, 0)]
+
+
+def test_a_story_may_have_two_more_words():
+    story = "students went by 8 buses. Each took 45. How many went"
+    assert find_pairs([make_row(f"Third-grade {story} in all?")], [make_row(f"{story}?")])
+    assert not find_pairs([make_row(f"{story} by 2?")], [make_row(f"{story}?")])
+
+
+@pytest.mark.parametrize(
     ("answer", "is_copy"),
     [("72.0", True), ("#### 72", True), ("So 8*9 is \\boxed{72}.", True), ("$72", True), ("7.2", False), ("", False)],
 )
