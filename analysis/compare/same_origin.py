@@ -19,6 +19,7 @@ from minrl.trainer.records.origin_differences import (
     OriginDifferences,
     find_origin_differences,
     list_outdated_files,
+    select_used_caches,
 )
 
 _MAX_NAMED = 4  # in a line
@@ -56,11 +57,15 @@ def check_same_origin(runs: ComparedRuns) -> tuple[list[Condition], list[Compari
     if num_lost:
         lines.append(f"origin.json of {pluralize(num_lost, 'run')} is lost, so it is unknown with which files they ran")
     notes = [ComparisonNote(NoteKind.other_origin, runs.all_variants, line) for line in lines]
-    if names := [*causes, *changed, *outdated]:
+    study = [trial.origin for trial in origins.by_run.values()]
+    caches = select_used_caches(origins.stale_caches, [trial.origin for trial in compared], study)
+    stale = sorted({f"{cache.name} (from {cache.source})" for cache in caches})
+    if names := list(dict.fromkeys([*causes, *changed, *outdated, *(cache.source for cache in caches)])):
         reasons = [
             *_describe(also_differ, causes),
             *_describe("runs may have read an edit of", changed),
             *_describe("runs have not used the submitted version of", outdated),
+            *_describe("runs have read an outdated cache, which you must delete:", stale),
         ]
         return [make_origin_failure(runs, ", and ".join(reasons), _suggest_accepting(names))], notes
     if num_unknown and not num_lost and not runs.are_planned:  # such as a baseline file, which stands for other code

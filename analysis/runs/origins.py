@@ -13,11 +13,13 @@ from minrl.trainer.records.origin import Origin
 from minrl.trainer.records.origin_differences import (
     AcceptedEdit,
     OpenEdit,
+    StaleCache,
     TrialOrigin,
     WrittenVersions,
     collect_written_versions,
     read_accepted_edits,
     read_open_edits,
+    read_stale_caches,
 )
 
 
@@ -29,6 +31,7 @@ class RunOrigins:
     lost: frozenset[str]
     edits: Sequence[AcceptedEdit]
     open_edits: Sequence[OpenEdit]
+    stale_caches: Sequence[StaleCache]
     outputs: frozenset[str]
     written: WrittenVersions
 
@@ -49,6 +52,7 @@ def _collect_origins(pool: Runs) -> RunOrigins:
         frozenset(run for run, _, digest in rows if digest is not None and digest not in origins),
         [edit for source in sources for edit in read_accepted_edits(source.plan)],
         [edit for source in sources for edit in read_open_edits(source.plan)],
+        [cache for source in sources for cache in read_stale_caches(source.plan)],
         frozenset[str]().union(*(source.outputs for source in sources)),
         collect_written_versions(origins.values()),
     )

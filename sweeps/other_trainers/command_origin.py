@@ -133,6 +133,8 @@ class CommandOrigin:
             changed=_without(changed, used.written),
             written=used.written,
             folders=used.folders,
+            listed=used.listed,
+            unopened=frozenset() if started.is_whole_project else started.named.difference(used.files),
             packages={**started.packages, **used.packages},
         )
         if self._step:  # it may read what an earlier command of the trial has written

@@ -14,8 +14,10 @@ from minrl.core.errors import ConfigError, did_you_mean
 from minrl.sweeps.planning.code import list_code_files, use_kept_code
 from minrl.sweeps.planning.command_files import list_command_files, list_command_paths
 from minrl.sweeps.planning.history import SweepHistory
+from minrl.sweeps.planning.ledger import list_trial_folders
 from minrl.sweeps.planning.submissions import load_code
 from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.sweeps.planning.unseen_edits import list_new_shards, list_stale_caches
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.dependencies import list_parameter_files
 from minrl.trainer.custom_code.file_versions import (
@@ -31,13 +33,17 @@ from minrl.trainer.records.origin import ABSENT, Origin, read_origin, start_hist
 from minrl.trainer.records.origin_differences import (
     ACCEPTED_EDITS_KEY,
     OPEN_EDITS_KEY,
+    STALE_CACHES_KEY,
     AcceptedEdit,
     OpenEdit,
+    StaleCache,
     TrialOrigin,
     WrittenVersions,
     collect_written_versions,
     find_origin_differences,
+    list_equal_versions,
     read_accepted_edits,
+    select_used_caches,
 )
 from minrl.trainer.records.origin_recorder import LIBRARIES, describe_project, describe_setup_versions, find_trial_root
 from minrl.trainer.records.packages import SiteFolder, read_package_versions
@@ -74,18 +80,21 @@ class EditReview:
     accepted: all that the sweep has accepted, with this submission. newly_accepted: names that the user accepts now.
     differing: for each trial's folder, the names in which its origin is not the present state or that of the others.
     open: the edits among these that prevent a verdict on the trials, although they may agree with each other.
+    caches: the outputs of trials that were written before an edit of their source.
     """
 
     accepted: Sequence[AcceptedEdit]
     newly_accepted: Sequence[str]
     differing: Mapping[str, tuple[str, ...]]
     open: Sequence[OpenEdit]
+    caches: Sequence[StaleCache]
 
     @property
     def plan_entry(self) -> dict[str, Any]:
-        edits_by_key: dict[str, Sequence[AcceptedEdit | OpenEdit]] = {
+        edits_by_key: dict[str, Sequence[AcceptedEdit | OpenEdit | StaleCache]] = {
             ACCEPTED_EDITS_KEY: self.accepted,
             OPEN_EDITS_KEY: self.open,
+            STALE_CACHES_KEY: self.caches,
         }
         return {key: [edit._asdict() for edit in edits] for key, edits in edits_by_key.items() if edits}
 
@@ -145,7 +154,8 @@ class ProjectEdits:
         named = self._list_named_files(trials).union(*(entry.origin.named for entry in kept)) if kept else frozenset()
         further = self._list_further_files(kept)
         present = [replace(self._describe_present(entry, further, compares_libraries), named=named) for entry in kept]
-        self._check_accepted_names(kept)
+        caches = self._list_stale_caches(trials, kept)
+        self._check_accepted_names(kept, [cache.source for cache in caches])
         without_effect = [*self._list_edits_without_effect(kept), *self._list_added_functions(kept, present)]
         earlier = [*self._earlier_edits, *dict.fromkeys(edit for entry in kept for edit in entry.inherited)]
         known = [*earlier, *(edit for edit in without_effect if not self._is_accepted_now(edit.name))]
@@ -153,13 +163,39 @@ class ProjectEdits:
         names = sorted({name for names in differing.values() for name in names if self._is_accepted_now(name)})
         edits = [*earlier, *without_effect]
         edits += [edit for name in names for edit in _accept_versions(name, kept, present)]
+        accepted_caches = [cache for cache in caches if self._is_accepted_now(cache.source)]
+        edits += [AcceptedEdit(cache.source, (cache.used, cache.submitted)) for cache in accepted_caches]
         remaining = {folder: tuple(name for name in found if name not in names) for folder, found in differing.items()}
         return EditReview(
             accepted=list(dict.fromkeys(edits)),
-            newly_accepted=names,
+            newly_accepted=sorted({*names, *(cache.source for cache in accepted_caches)}),
             differing={key: found for key, found in remaining.items() if found},
             open=_list_open_edits(kept, present, remaining),
+            caches=[cache for cache in caches if cache not in accepted_caches],
         )
+
+    def _list_stale_caches(self, trials: Sequence[PlannedTrial], kept: Sequence[KeptTrial]) -> list[StaleCache]:
+        """A retired trial may have written them. Only a custom trainer's outputs have versions."""
+        config = next((trial.config for trial in trials if trial.config.program.command is not None), None)
+        if config is None:
+            return []
+        root, folders = self._find_root(config), {entry.trial.directory for entry in kept}
+        retired = (read_origin(folder) for folder in list_trial_folders(self._sweep_dir) if folder.name not in folders)
+        origins = [*(entry.origin for entry in kept), *filter(None, retired)]
+
+        def read_version(name: str) -> str:
+            return self._read_version(locate_project_file(name, root), {}) or ABSENT
+
+        caches = list_stale_caches(origins, read_version)
+        next_trial = Origin(start_histories({cache.name: read_version(cache.name) for cache in caches}))
+        return [
+            cache
+            for cache in select_used_caches(caches, [next_trial, *(entry.origin for entry in kept)], origins)
+            if cache.submitted not in list_equal_versions(cache.used, "", self._select_earlier_edits(cache.source))
+        ]
+
+    def _select_earlier_edits(self, name: str) -> list[AcceptedEdit]:
+        return [edit for edit in self._earlier_edits if edit.name == name]
 
     def _find_differing(
         self, kept: Sequence[KeptTrial], present: Sequence[Origin], edits: Sequence[AcceptedEdit]
@@ -211,7 +247,8 @@ class ProjectEdits:
             if trial.identity.point not in self._setups:
                 with use_kept_code(trial):
                     self._setups[trial.identity.point] = describe_setup_versions(config, root)
-            paths = {name: locate_project_file(name, root) for name in {*stored.files, *further}}
+            shards = list_new_shards(stored, root)
+            paths = {name: locate_project_file(name, root) for name in {*stored.files, *further, *shards}}
             versions = {name: self._read_version(paths[name], trial.code) for name in stored.files}
             # A file outside the project may be on another machine, or temporary.
             files = {name: version or ABSENT for name, version in versions.items() if version or name[0] not in "/~"}
@@ -257,7 +294,7 @@ class ProjectEdits:
             for name, history in entry.origin.files.items():
                 if name in now.files and (history != now.files[name] or name in entry.origin.changed):
                     versions = {version for _, version in history}
-                    versions.update(*(edit.versions for edit in self._earlier_edits if edit.name == name))
+                    versions.update(*(edit.versions for edit in self._select_earlier_edits(name)))
                     for version in sorted(versions - {now.files[name][0][1]}):
                         ids_by_edit[name, version, now.files[name][0][1]].append(entry.trial.identity.trial_id)
         for (name, earlier, version), ids in ids_by_edit.items():
@@ -295,10 +332,10 @@ class ProjectEdits:
             and name not in LIBRARIES
         )
 
-    def _check_accepted_names(self, kept: Sequence[KeptTrial]) -> None:
+    def _check_accepted_names(self, kept: Sequence[KeptTrial], sources: Collection[str]) -> None:
         if not self._accept:
             return
-        names = {name for entry in kept for name in entry.origin.histories}
+        names = {name for entry in kept for name in entry.origin.histories}.union(sources)
         further = self._list_further_files(kept) - names
         names |= {name for name in further if any(entry.origin.lacks_file(name) for entry in kept)}
         if any(entry.origin.is_whole_project for entry in kept):

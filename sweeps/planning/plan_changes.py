@@ -204,6 +204,8 @@ def describe_edits(review: EditReview, trials: Sequence[PlannedTrial], rows: Seq
     """Lines on the edits that the submission accepts, and on the trials whose origin is not the present state."""
     if review.newly_accepted:
         yield f"  accept as harmless: the edits of {_join_names(review.newly_accepted)}"
+    if caches := sorted({f"{cache.name} (from {cache.source})" for cache in review.caches}):
+        yield f"warning: delete these outdated caches, and train their readers again: {_join_names(caches)}"
     rows_by_names = defaultdict(list)
     for trial, row in zip(trials, rows, strict=True):
         if trial.directory in review.differing:

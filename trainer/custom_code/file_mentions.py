@@ -76,15 +76,18 @@ class LibraryCallWatcher:
 
 
 def list_files_of_process(arguments: object, folder: str | bytes | Path | None) -> list[str]:
-    """The files in a program's arguments or in a shell's command, and those that their shell scripts name."""
+    """The files in a program's arguments or in a shell's command, and those that shell scripts among them name."""
     parts = arguments if isinstance(arguments, list | tuple) else [arguments]
     texts = [os.fsdecode(part) for part in parts if isinstance(part, str | bytes | Path)]
     folders = [os.path.abspath(os.fsdecode(folder or "."))]
     words = [word for text in texts if len(text) <= _MAX_TEXT for word in (text, *_WORD.findall(text))]
     files = _find_files(words, folders, needs_path_sign=False)
-    for script in [file for file in files if file.endswith((".sh", ".bash"))]:
-        lines = re.sub(rb"(?m)(?:^|\s)#.*", b"", read_versioned_content(script) or b"")
-        files += _find_files(_WORD.findall(os.fsdecode(lines)), [*folders, os.path.dirname(script)])
+    searched: set[str] = set()
+    while scripts := {file for file in files if file.endswith((".sh", ".bash"))} - searched:
+        searched |= scripts
+        for script in sorted(scripts):
+            lines = re.sub(rb"(?m)(?:^|\s)#.*", b"", read_versioned_content(script) or b"")
+            files += _find_files(_WORD.findall(os.fsdecode(lines)), [*folders, os.path.dirname(script)])
     return files
 
 

@@ -22,7 +22,8 @@ History = tuple[tuple[int, str], ...]  # each version, after the number of steps
 ABSENT = "absent"  # the version of a file that a project does not have
 UNKNOWN_VERSION = "unknown"
 _ENTRY_DIGITS = 8
-_LATER_FIELDS = ("lacks_git", "written", "folders", "packages")  # stored only if set, so that a record keeps its digest
+# These are stored only if they are set, so that a record keeps its digest.
+_LATER_FIELDS = ("lacks_git", "written", "folders", "packages", "listed", "unopened")
 
 log = logging.getLogger(__name__)
 
@@ -45,6 +46,8 @@ class Origin:
             it has changed an existing content, as of a cache.
         folders: `hash_entry_names` of each folder that it has listed or read from. It shows which files did not exist.
         packages: For each installed package in `setup`, its folders site-packages. That of minrl has an empty name.
+        listed: Those of `folders` that it has listed.
+        unopened: Those of `named` that a watched command has not opened.
     """
 
     files: Mapping[str, History] = field(default_factory=dict)
@@ -58,6 +61,8 @@ class Origin:
     written: Mapping[str, str] = field(default_factory=dict)
     folders: Mapping[str, str] = field(default_factory=dict)
     packages: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    listed: frozenset[str] = frozenset()
+    unopened: frozenset[str] = frozenset()
 
     @cached_property
     def histories(self) -> dict[str, History]:
@@ -93,6 +98,10 @@ class Origin:
             {**self.written, **later.written},
             {**later.folders, **self.folders},
             {**self.packages, **later.packages},
+            self.listed | later.listed,
+            (self.unopened | later.unopened).difference(
+                self.files.keys() - self.unopened, later.files.keys() - later.unopened
+            ),
         )
 
     def to_dict(self) -> dict[str, Any]:
@@ -119,9 +128,9 @@ class Origin:
             packages = {name: tuple(map(str, sites)) for name, sites in content.get("packages", {}).items()}
             commits = tuple(content["commits"])
             is_whole_project, lacks_git = bool(content["is_whole_project"]), bool(content.get("lacks_git"))
-            return cls(
-                files, setup, commits, is_whole_project, named, outputs, changed, lacks_git, written, folders, packages
-            )
+            listed, unopened = frozenset(content.get("listed", ())), frozenset(content.get("unopened", ()))
+            later = lacks_git, written, folders, packages, listed, unopened
+            return cls(files, setup, commits, is_whole_project, named, outputs, changed, *later)
         except (AttributeError, KeyError, TypeError, ValueError) as error:
             raise DamagedError(f"{ORIGIN_FILE} has an entry that is missing or invalid") from error
 

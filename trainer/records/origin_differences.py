@@ -9,6 +9,7 @@ from minrl.trainer.records.origin import ABSENT, UNKNOWN_VERSION, History, Origi
 
 ACCEPTED_EDITS_KEY = "accepted_edits"  # in plan.json
 OPEN_EDITS_KEY = "open_edits"
+STALE_CACHES_KEY = "stale_caches"
 GPU_TYPE = "the type of GPU"  # a name in `Origin.setup`
 
 WrittenVersions = Mapping[str, Collection[str]]  # the versions in which trials have left each of their outputs
@@ -33,6 +34,16 @@ class OpenEdit(NamedTuple):
     name: str
     version: str
     trials: tuple[str, ...]
+
+
+class StaleCache(NamedTuple):
+    """A version of a file that a trial wrote from the version `used` of `source`, and not from the `submitted` one."""
+
+    name: str
+    version: str
+    source: str
+    used: str
+    submitted: str
 
 
 class TrialOrigin(NamedTuple):
@@ -63,10 +74,33 @@ def list_outdated_files(trials: Collection[TrialOrigin], edits: Iterable[OpenEdi
     origins = {trial.trial_id: trial.origin for trial in trials}
     outdated = set()
     for edit in edits:
-        histories = (origins[trial].files.get(edit.name, ()) for trial in edit.trials if trial in origins)
+        histories = (origins[trial].files.get(edit.name, ((0, ABSENT),)) for trial in edit.trials if trial in origins)
         if any(version != edit.version for history in histories for _, version in history):
             outdated.add(edit.name)
     return sorted(outdated)
+
+
+def read_stale_caches(plan: Mapping[str, Any] | None) -> list[StaleCache]:
+    return [StaleCache(**entry) for entry in (plan or {}).get(STALE_CACHES_KEY, ())]
+
+
+def select_used_caches(
+    caches: Iterable[StaleCache], readers: Collection[Origin], study: Collection[Origin]
+) -> list[StaleCache]:
+    """Those that one of `readers` has read, unless a trial of the study got the same from the submitted source."""
+
+    def has_read(origin: Origin, name: str, version: str) -> bool:
+        return any(read == version for _, read in origin.files.get(name, ()))
+
+    return [
+        cache
+        for cache in caches
+        if any(has_read(origin, cache.name, cache.version) for origin in readers)
+        and not any(
+            origin.written.get(cache.name) == cache.version and has_read(origin, cache.source, cache.submitted)
+            for origin in study
+        )
+    ]
 
 
 def read_accepted_edits(plan: Mapping[str, Any] | None) -> list[AcceptedEdit]:
@@ -184,10 +218,10 @@ def _agree(histories: Sequence[tuple[TrialOrigin, History]], edits: Sequence[Acc
         plain_edits = [edit._replace(versions=tuple(map(remove_version_detail, edit.versions))) for edit in edits]
         return _agree(plain, plain_edits) and _agree(detailed, edits)
     used = ((trial.trial_id, version) for trial, history in histories for _, version in history)
-    return bool(set.intersection(*(_list_equal_versions(version, trial_id, edits) for trial_id, version in used)))
+    return bool(set.intersection(*(list_equal_versions(version, trial_id, edits) for trial_id, version in used)))
 
 
-def _list_equal_versions(version: str, trial_id: str, edits: Sequence[AcceptedEdit]) -> set[str]:
+def list_equal_versions(version: str, trial_id: str, edits: Sequence[AcceptedEdit]) -> set[str]:
     """The versions of one file that give this trial the same result as `version`, which is among them."""
     groups = [set(edit.versions) for edit in edits if not edit.trials or trial_id in edit.trials]
     equal = {version}

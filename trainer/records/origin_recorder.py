@@ -46,6 +46,7 @@ from minrl.trainer.records.origin_differences import GPU_TYPE
 from minrl.trainer.records.packages import SiteFolder, list_own_sites, read_package_versions
 from minrl.trainer.records.project_files import (
     ProjectFile,
+    ProjectLinks,
     find_project_root,
     is_script,
     name_project_file,
@@ -95,6 +96,7 @@ class OriginRecorder:
         self._record, self._has_custom_code = record, has_custom_code(config)
         self._root = find_trial_root(config)
         self._names: dict[str, str] = {}
+        self._links = ProjectLinks(self._root) if self._has_custom_code else None
         self._get_site = cache(SiteFolder)
         # Compiled code may read or write the files in parameters, which no event shows.
         paths = map(os.path.abspath, list_parameter_files(config) if self._has_custom_code else ())
@@ -116,7 +118,7 @@ class OriginRecorder:
 
     def add_loaded_files(self, step: int) -> None:
         """Adds what custom code has loaded since `step` steps were done."""
-        if not self._has_custom_code:
+        if self._links is None:
             return
         versions, changed, gone = {}, dict[str, str](), set()
         files = list_loaded_files()
@@ -134,6 +136,7 @@ class OriginRecorder:
         gone |= {name for path, name in self._names.items() if is_written_by_custom_code(path)}
         packages = dict.fromkeys(self._list_packages(list_imported_names(files)), ("",))
         setup = start_histories(read_package_versions(packages, self._root, self._get_site))
+        versions = self._links.add_aliases({name: versions[name] for name in versions.keys() - changed}) | versions
         loaded = Origin(
             start_histories(versions), setup, possible_outputs=frozenset(changed), changed=changed, packages=packages
         )
@@ -154,6 +157,7 @@ class OriginRecorder:
             folders={
                 name: hash_entry_names(names) for name, names in folders.items() if name not in self.origin.folders
             },
+            listed=frozenset(folders),
         )
 
     def _list_packages(self, imported: set[str]) -> list[str]:

@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
@@ -98,6 +98,41 @@ class FileNamer:
     def _find_name(self, folder: str) -> str:
         name = self.name_file(folder)
         return self._prefixes.get(os.path.realpath(folder), name) if name[0] in "/~" else name
+
+
+class ProjectLinks:
+    """The links in the project's two upper levels. Code may resolve one, and then open only its target."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        entries = _scan_folder(root)
+        entries += [inner for entry in entries if entry.is_dir(follow_symlinks=False) for inner in _scan_folder(entry)]
+        links = [entry for entry in entries if entry.is_symlink()]
+        targets = {os.path.relpath(link, root): Path(os.path.realpath(link)) for link in links}
+        self._targets = {link: target for link, target in targets.items() if not root.is_relative_to(target)}
+        self._list_aliases = cache(self._find_aliases)
+
+    def add_aliases(self, versions: Mapping[str, str]) -> dict[str, str]:
+        """Gives each file also its names through these links, so that a link with another target is an edit."""
+        aliases = {alias: version for name, version in versions.items() for alias in self._list_aliases(name)}
+        return {**aliases, **versions}
+
+    def _find_aliases(self, name: str) -> list[str]:
+        if not self._targets or name.endswith("/"):
+            return []
+        path = Path(os.path.abspath(locate_project_file(name, self._root)))
+        return [
+            str(link / path.relative_to(target))
+            for link, target in self._targets.items()
+            if path.is_relative_to(target)
+        ]
+
+
+def _scan_folder(folder: os.PathLike[str]) -> list[os.DirEntry[str]]:
+    """The first entries that are not hidden."""
+    with suppress(OSError), os.scandir(folder) as entries:  # it is gone, or the user may not list it
+        return [entry for entry in islice(entries, MAX_FILES_IN_FOLDER) if not entry.name.startswith(".")]
+    return []
 
 
 def locate_project_file(name: str, root: Path) -> str:

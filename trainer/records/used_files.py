@@ -14,12 +14,12 @@ from minrl.core.package import OWN
 from minrl.trainer.custom_code.file_versions import FileStamp, read_file_stamp, read_file_version
 from minrl.trainer.records.origin import ABSENT, UNKNOWN_VERSION, Origin, hash_entry_names, start_histories
 from minrl.trainer.records.packages import SiteFolder, read_package_versions, split_installed_path
-from minrl.trainer.records.project_files import MAX_FILES_IN_FOLDER, FileNamer
+from minrl.trainer.records.project_files import MAX_FILES_IN_FOLDER, FileNamer, ProjectLinks
 
 MAX_FILES = 20_000  # that are recorded one by one. Further ones count through their folder
 _SYSTEM_PATH = re.compile(r"/(?:etc|run|bin|sbin|lib\w*|usr(?!/src/)|var/(?:cache|lib|run)|snap|nix)/")
 _NO_INPUT = re.compile(
-    r"/(?:\.git/|__pycache__/|\.env(?:\.[^/]*)?$|\.minrl-|minrl-code-|pyvenv\.cfg$)"
+    r"/(?:\.git/|__pycache__/|\.env(?:\.local)?$|\.minrl-|minrl-code-|pyvenv\.cfg$)"
     r"|\.(?:dist|egg)-info(?:/|$)|-packages/[^/]*\.pth$"
 )
 _ENVIRONMENT_PART = re.compile(r"/(?:bin|lib\w*|share|include|etc|ssl|conda-meta)/")
@@ -44,6 +44,8 @@ class UsedFiles:
     def __init__(self, root: Path, named: Collection[Path]) -> None:
         self._root, self._name_file = root, FileNamer(root, named).name_file
         self._named = {os.path.abspath(path) for path in named}
+        self._links = ProjectLinks(root)
+        self._listed: set[str] = set()
         self._skipped: tuple[str, ...] = ()
         self._get_site, self._find_environment = cache(SiteFolder), cache(self._search_environment)
         self._stamps: dict[str, FileStamp | None] = {}  # of the files that were read, by path
@@ -86,6 +88,7 @@ class UsedFiles:
             self._add_read(path, stamp)
         elif kind == "list":
             self._add_folder(path)
+            self._listed.add(path)
         elif kind == "update":
             self._updated.setdefault(path, stamp)
         else:
@@ -189,7 +192,7 @@ class UsedFiles:
             if uses_content or os.path.isfile(path)
         }
         read = {path: version for path, version in self._versions.items() if path not in written}
-        versions = {self._name_file(path): version for path, version in read.items()}
+        versions = self._links.add_aliases({self._name_file(path): version for path, version in read.items()})
         written_folders = set(map(os.path.dirname, written))
         for folder, version in self._large_folders.items():
             if folder in written_folders:
@@ -203,4 +206,5 @@ class UsedFiles:
             written=outputs,
             folders={self._name_file(path): entries for path, entries in self._folders.items()},
             packages={name: tuple(sorted(sites)) for name, sites in self._sites.items()},
+            listed=frozenset(map(self._name_file, self._listed)),
         )

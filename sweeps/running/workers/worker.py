@@ -55,7 +55,7 @@ from minrl.sweeps.storage.stopping import StopRequest, add_stop_line
 from minrl.sweeps.storage.trial import STOP_OBJECT, has_base_model, upload_base_model
 from minrl.sweeps.storage.trial_reuse import copy_reusable_trials
 from minrl.trainer.records.directory import CRASH_COUNT_KEY, EVALUATING_DIR, LifecycleState, TrialRecord, TrialStatus
-from minrl.trainer.records.origin_differences import read_open_edits
+from minrl.trainer.records.origin_differences import read_open_edits, read_stale_caches
 from minrl.trainer.records.repair import read_status_despite_loss
 from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY
 
@@ -131,7 +131,8 @@ def _has_ended(sweep: PlannedSweep, console: Console) -> bool:
     if not is_planned or any(trial.origin for trial in trials) or any(row.state not in FINISHED_STATES for row in rows):
         return False
     review = review_edits(sweep, trains_here=True)
-    if review.newly_accepted or (sweep.choices.resumes is None and list(review.open) != read_open_edits(plan)):
+    has_other_edits = (review.open, review.caches) != (read_open_edits(plan), read_stale_caches(plan))
+    if review.newly_accepted or (sweep.choices.resumes is None and has_other_edits):
         return False
     for line in (*describe_resumed_retraining(sweep), *describe_edits(review, trials, rows)):
         console.print(line, soft_wrap=True)

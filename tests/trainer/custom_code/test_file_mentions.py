@@ -69,3 +69,10 @@ def test_texts_that_name_no_input_add_nothing(load):
 def test_imports_are_listed_also_inside_functions(load):
     load("def grade():\n    from scipy.stats import norm")
     assert {"pyarrow", "scipy"} <= list_imported_names(list_loaded_files())
+
+
+def test_scripts_that_a_script_sources_are_seen(load):
+    Path("outer.sh").write_text(". ./inner.sh")
+    Path("inner.sh").write_text("false && . ./outer.sh; . ./grade.sh")
+    load("os.system('bash outer.sh')")
+    assert list_names() == {"outer.sh", "inner.sh", "grade.sh", "data/points.parquet"}
