@@ -21,6 +21,7 @@ from minrl.core.notes import print_note_once
 from minrl.core.tables import normalize_column_name
 from minrl.core.values import pluralize
 from minrl.trainer.data.cell_text import cell_to_text, format_answer_cell
+from minrl.trainer.data.questions import GSM8K_ANSWER_MARK
 from minrl.trainer.models.templated_prompts import is_templated_prompt
 from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS
 from minrl.trainer.rewards.answers.dates import is_date
@@ -30,7 +31,6 @@ from minrl.trainer.rollout import Turn
 
 log = logging.getLogger(__name__)
 
-GSM8K_ANSWER_MARK = "####"  # the mark before the answer in GSM8K's solutions; no answer contains it
 DECIMAL_COMMA = "a decimal comma"
 _TOTAL_ROW_LABELS = ("total", "totals", "grand total", "sum", "average", "mean", "summe", "gesamt")
 MIN_MATCHING_SHARE = (

@@ -11,11 +11,10 @@ from collections.abc import Collection, Iterator, Sequence
 from enum import Enum
 from functools import lru_cache
 from itertools import chain, product
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-from minrl.trainer.data.column_detection import GSM8K_ANSWER_MARK
-from minrl.trainer.data.prepared import PreparedProblem
 from minrl.trainer.data.questions import (
+    GSM8K_ANSWER_MARK,
     LATEX_SPACING,
     MIN_EMBEDDED_TOKENS,
     Question,
@@ -28,6 +27,9 @@ from minrl.trainer.rewards.answers import ExtractionRule
 from minrl.trainer.rewards.answers.canonical import canonicalize_answer
 from minrl.trainer.rewards.answers.extraction import extract_answer
 from minrl.trainer.rollout import Problem
+
+if TYPE_CHECKING:  # it imports Arrow
+    from minrl.trainer.data.prepared import PreparedProblem
 
 COPY_RULE = 2  # prepared sets record it. Raise it if the rule finds more copies
 

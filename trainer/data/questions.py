@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 from itertools import accumulate
 from typing import NamedTuple
 
+GSM8K_ANSWER_MARK = "####"  # the mark before the answer in GSM8K's solutions; no answer contains it
 TEMPLATE_SHARE = 0.75  # a sentence or word that so many rows of a set have belongs to its template
 TEMPLATE_SAMPLE = 2000  # rows in which the sentences are counted
 MIN_EMBEDDED_TOKENS = 3  # a shorter question counts only as a sentence of its own

@@ -11,10 +11,12 @@ import socket
 import sys
 import time
 from contextlib import nullcontext
+from unittest.mock import patch
 
 import yaml
 
 from minrl.core.code_copy import read_from_copy
+from minrl.core.copy_importer import CopyImporter
 from minrl.sweeps.file.spec import SPECS_DIR
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.running.job import ERROR_KEY, TrialRunner
@@ -79,7 +81,8 @@ class Study:
         """Runs a command. Like another process, it shares no custom code with a running trial."""
         sys.modules.pop("ideas", None)
         clear_hash_caches()
-        with read_from_copy({}):
+        finders = [finder for finder in sys.meta_path if not isinstance(finder, CopyImporter)]
+        with read_from_copy({}), patch("sys.meta_path", finders), patch("minrl.core.copy_importer._importers", []):
             done = run_minrl(arguments, self.folder, self.environment)
         sys.modules.pop("ideas", None)
         assert done.returncode in codes, done.stdout + done.stderr

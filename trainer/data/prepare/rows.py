@@ -11,7 +11,6 @@ from minrl.trainer.data.column_detection import (
     ANSWER_COLUMNS,
     ANSWER_KEY_COLUMNS,
     GROUND_TRUTH_COLUMN,
-    GSM8K_ANSWER_MARK,
     QUESTION_COLUMNS,
     extract_reference,
     find_candidate_columns,
@@ -25,6 +24,7 @@ from minrl.trainer.data.column_detection import (
 )
 from minrl.trainer.data.prepare.published_datasets import CUSTOM_DATASET, DatasetSpec
 from minrl.trainer.data.prepared import NUMBER, PreparedProblem
+from minrl.trainer.data.questions import GSM8K_ANSWER_MARK
 from minrl.trainer.data.templates import is_template
 from minrl.trainer.rewards.answers.boxed import extract_last_boxed
 

@@ -35,12 +35,8 @@ OPTIONS = ["--offline", "--allow-command", "--runs-dir", str(RUNS)]
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    ("runner", "stop"),
-    [("work", "trials"), ("work", "command"), ("sweep", "signal")]
-    + [pytest.param(*pair, marks=pytest.mark.thorough) for pair in [("sweep", "trials"), ("sweep", "command")]]
-    + [pytest.param("work", "signal", marks=pytest.mark.thorough)],
-)
+@pytest.mark.parametrize("stop", ["trials", "command", "signal"])
+@pytest.mark.parametrize("runner", ["work", "sweep"])
 def test_a_sweep_stops_on_a_full_disk_and_its_weights_can_be_removed(tmp_path, runner, stop):
     if subprocess.run([*UNSHARE, "true"]).returncode:
         pytest.skip("no mount namespace")
