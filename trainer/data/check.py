@@ -137,11 +137,11 @@ def find_model_files(model: ModelConfig) -> Path | None:
     """A folder with the configuration and tokenizer of a given model; None if they are not available."""
     if model.path is None:
         return None
-    return (
-        find_local_model_folder(model.path)
-        or find_cached_model_folder(model.path)
-        or download_without_weights(model.path)
-    )
+    if (folder := find_local_model_folder(model.path)) is not None:
+        # A folder for planning has only the configuration. transformers would make an empty tokenizer for it.
+        names = {file.name for file in folder.iterdir()}
+        return None if names <= {"config.json", "generation_config.json"} else folder
+    return find_cached_model_folder(model.path) or download_without_weights(model.path)
 
 
 def _check_prepared_datasets(config: TrialConfig) -> list[str]:

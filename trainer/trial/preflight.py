@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from statistics import fmean
 
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.masking import mask_secrets
@@ -201,11 +202,15 @@ def _try_custom_functions(config: TrialConfig) -> list[str]:
 
 @dataclass(frozen=True)
 class DataSummary:
-    """What a plan needs of a trial's data. `longest_prompt` is in tokens, and None without the model's tokenizer."""
+    """What a plan needs of a trial's data. `longest_prompt` is in tokens, and None without the model's tokenizer.
+
+    mean_share: the mean length of the training prompts, as a share of the longest one's, in characters.
+    """
 
     first_problem: Problem
     longest_prompt: int | None
     notes: Sequence[str]
+    mean_share: float
 
 
 _summaries: dict[str, DataSummary] = {}  # of the last check of each kind of trial; large sets take a while to read
@@ -227,7 +232,9 @@ def summarize_data(config: TrialConfig) -> DataSummary:
     finally:
         close_task(task)
     longest = None if data.prompts is None else data.prompts.longest
-    summary = _summaries[data_cache_key(config)] = DataSummary(data.training[0], longest, data.notes)
+    lengths = [len(problem.prompt) for problem in data.training]
+    share = fmean(lengths) / max(1, *lengths, *(len(problem.prompt) for problem in data.evaluated))
+    summary = _summaries[data_cache_key(config)] = DataSummary(data.training[0], longest, data.notes, share)
     return summary
 
 
@@ -241,6 +248,12 @@ def longest_prompt_tokens(config: TrialConfig) -> int | None:
     """The approximate number of tokens in the longest prompt; None if the model or the data are not here."""
     summary = _data_summary_or_none(config)
     return None if summary is None else summary.longest_prompt
+
+
+def estimate_mean_prompt_tokens(config: TrialConfig) -> int:
+    """Roughly, from the characters of the training prompts; 0 if the model or the data are not here."""
+    summary = _data_summary_or_none(config)
+    return 0 if summary is None else round((summary.longest_prompt or 0) * summary.mean_share)
 
 
 def first_problem_and_prompt(config: TrialConfig) -> tuple[Problem, str | None] | None:

@@ -22,7 +22,11 @@ from minrl.trainer.trial.display.tables import build_estimate_table
 from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate_gpu_memory_share, estimate_trial_resources
 from minrl.trainer.trial.forecast.shapes import describe_unknown_size, list_unknown_sizes
 from minrl.trainer.trial.machine_needs import drop_unused_accelerator, estimate_published_bytes, peak_disk_bytes
-from minrl.trainer.trial.preflight import count_task_heldout_problems, longest_prompt_tokens
+from minrl.trainer.trial.preflight import (
+    count_task_heldout_problems,
+    estimate_mean_prompt_tokens,
+    longest_prompt_tokens,
+)
 
 if TYPE_CHECKING:
     from rich.console import Console
@@ -154,12 +158,12 @@ def group_variants_by_estimate(
     first_trials: dict[str, PlannedTrial] = {}
     for trial in trials:
         first_trials.setdefault(get_grid_cell_name(trial), trial)
-    size_cache: dict[str, tuple[int | None, int | None]] = {}
+    size_cache: dict[str, tuple[int | None, int, int | None]] = {}
     needs: dict[TrialEstimate, list[str]] = {}
     for name, trial in first_trials.items():
-        prompt_tokens, heldout = _measure_problem_sizes(trial.config, size_cache)
+        prompt_tokens, mean_prompt, heldout = _measure_problem_sizes(trial.config, size_cache)
         need = estimate_trial_resources(
-            drop_unused_accelerator(trial.config), prompt_tokens, heldout=heldout, gpus=gpus
+            drop_unused_accelerator(trial.config), prompt_tokens, heldout=heldout, gpus=gpus, mean_prompt=mean_prompt
         )
         needs.setdefault(need, []).append(name)
     return needs
@@ -167,11 +171,11 @@ def group_variants_by_estimate(
 
 def estimate_gpu_shares(trials: Sequence[PlannedTrial], memory_gib: float) -> dict[str, float]:
     """The share of a GPU with this much memory that each rank needs, by trial id."""
-    size_cache: dict[str, tuple[int | None, int | None]] = {}
+    size_cache: dict[str, tuple[int | None, int, int | None]] = {}
     shares: dict[str, float] = {}
     for trial in trials:
         if (name := get_grid_cell_name(trial)) not in shares:
-            prompt_tokens, _ = _measure_problem_sizes(trial.config, size_cache)
+            prompt_tokens, _, _ = _measure_problem_sizes(trial.config, size_cache)
             shares[name] = estimate_gpu_memory_share(trial.config, memory_gib, prompt_tokens)
     return {trial.identity.trial_id: shares[get_grid_cell_name(trial)] for trial in trials}
 
@@ -182,15 +186,15 @@ def get_grid_cell_name(trial: PlannedTrial) -> str:
 
 
 def _measure_problem_sizes(
-    config: TrialConfig, cache: dict[str, tuple[int | None, int | None]]
-) -> tuple[int | None, int | None]:
-    """The tokens of the longest prompt, and the number of held-out problems.
+    config: TrialConfig, cache: dict[str, tuple[int | None, int, int | None]]
+) -> tuple[int | None, int, int | None]:
+    """The tokens of the longest and of the mean prompt, and the number of held-out problems.
 
     Cached for each task and model, because reading the problems is the slowest part of the estimate.
     """
     key = repr((config.task, config.model.path, config.evaluation.problems))
     if key not in cache:
-        cache[key] = longest_prompt_tokens(config), count_expected_heldout(config)
+        cache[key] = longest_prompt_tokens(config), estimate_mean_prompt_tokens(config), count_expected_heldout(config)
     return cache[key]
 
 

@@ -193,6 +193,7 @@ def test_the_origin_gets_the_version_of_each_file_that_a_child_has_read():
         load("grader.py")("spawn")
         edit(["same.txt"])
         assert list_loaded_files()[os.path.abspath("same.txt")].version != versions["same.txt"]
+    versions = {name: version for name, version in versions.items() if not name.startswith("..")}  # of earlier tests
     assert versions.keys() == {"grader.py", "marks.py", "same.txt", "edited.txt"}
     assert [name for name in versions if versions[name] != read_file_version(name)] == ["edited.txt"]
 

@@ -207,6 +207,7 @@ def estimate_trial_resources(
     lengths: MeanTokenLengths | None = None,
     heldout: int | None = None,
     gpus: int | None = None,
+    mean_prompt: float = 0.0,
 ) -> TrialEstimate:
     """Estimates a trial's needs.
 
@@ -214,13 +215,14 @@ def estimate_trial_resources(
     - lengths: mean lengths, if they are known
     - heldout: number of the task's held-out problems
     - gpus: number of GPUs in the machine, if it is known
+    - mean_prompt: as in `build_forecast_scenarios`
 
     Raises `ConfigError` like `read_decoder_shape`.
     """
     unfitted, config = config, fit_to_planned_gpu(config)
     shape = read_decoder_shape(config.model)
     sizes = ModelSizes(shape, longest_prompt)
-    fast, expected, slow = build_forecast_scenarios(config, lengths)
+    fast, expected, slow = build_forecast_scenarios(config, lengths, mean_prompt)
     lengths = expected.lengths
     name = config.resources.accelerator
     device = ACCELERATORS[name] if name is not None else None

@@ -185,9 +185,16 @@ def _find_gpu_remedies(config: TrialConfig, sizes: ModelSizes, gpus: AvailableGp
     start = next((settings for settings in starts if has_room_for_vllm(with_settings(config, settings))), None)
     if start is None:
         return []
-    return find_settings_that_fit(
+    remedies = find_settings_that_fit(
         config, fits, lambda changed: sizes.estimate_memory(changed, gpus.device).peak, gpus.count, is_usable, start
     )
+
+    def give_vllm_the_most(remedy: Remedy) -> Remedy:
+        """With the least memory that it needs, vLLM may sample several times more slowly."""
+        options = ({**remedy.settings, **settings} for settings in reversed(starts))
+        return Remedy(next((option for option in options if fits(with_settings(config, option))), remedy.settings))
+
+    return list(map(give_vllm_the_most, remedies)) if start else remedies
 
 
 def _describe_gpu_remedy(remedy: Remedy, unfitted: TrialConfig, sizes: ModelSizes, gpus: AvailableGpus) -> str:

@@ -42,9 +42,15 @@ class ForecastScenario:
     mixed_share: float = ASSUMED_PASS_RATE
 
 
-def build_forecast_scenarios(config: TrialConfig, known: MeanTokenLengths | None = None) -> list[ForecastScenario]:
-    """The fast, the expected and the slow scenario. With `known` lengths, all have these lengths."""
-    prompt = min(PROMPT_TOKENS, config.rollout.max_prompt_length, config.rollout.max_response_length / 2)
+def build_forecast_scenarios(
+    config: TrialConfig, known: MeanTokenLengths | None = None, mean_prompt: float = 0.0
+) -> list[ForecastScenario]:
+    """The fast, the expected and the slow scenario. With `known` lengths, all have these lengths.
+
+    mean_prompt: a rough measure of the task's prompts. It counts if they are longer than usual ones.
+    """
+    usual = min(PROMPT_TOKENS, config.rollout.max_prompt_length, config.rollout.max_response_length / 2)
+    prompt = max(usual, mean_prompt)
     return [
         ForecastScenario(known or MeanTokenLengths(prompt, response), slowdown, mixed)
         for response, slowdown, mixed in zip(
