@@ -47,3 +47,13 @@ def test_lora_is_a_second_way_unless_it_is_in_use() -> None:
     (warning,) = estimate_trial_resources(compose(scale)).warnings
     assert "model.lora_rank=32" in suggested(warning)[-1]
     assert not estimate_trial_resources(compose([*scale, "model.lora_rank=32"])).warnings
+
+
+def test_if_vllm_needs_more_memory_it_gets_the_most_that_fits() -> None:
+    overrides = ["scale=one_gpu", "model=qwen2_5_math_7b", "model.lora_rank=32", "resources.accelerator=rtx4090-24gb"]
+    (warning,) = estimate_trial_resources(compose(overrides)).warnings
+    settings = suggested(warning)[0]
+    suggestion = estimate_trial_resources(compose([*overrides, *settings]))
+    least = estimate_trial_resources(compose([*overrides, *settings, "rollout.gpu_memory_utilization=0.7"]))
+    assert suggestion.warnings == least.warnings == ()
+    assert suggestion.seconds.trial < least.seconds.trial / 2
