@@ -9,8 +9,6 @@ from functools import cache
 from itertools import islice
 from pathlib import Path
 
-import psutil
-
 from minrl.core.code_copy import find_copied_source
 from minrl.trainer.custom_code.file_versions import (
     FileStamp,
@@ -195,6 +193,8 @@ def _walk_folders(top: Path, is_input: Callable[[str], bool]) -> Iterator[tuple[
 
 def _list_open_streams() -> set[str]:
     """The files to which some process is writing, as after `minrl work > out`."""
+    import psutil  # commands on results need no modules of the operating system
+
     processes = psutil.process_iter(["open_files"])
     return {file.path for process in processes for file in process.info["open_files"] or () if file.mode in ("w", "a")}
 
