@@ -95,7 +95,7 @@ def test_each_retraining_has_its_own_trunks(finished):
 @pytest.mark.long
 def test_further_workers_do_not_repeat_a_retraining(tmp_path, minrl, monkeypatch):
     (tmp_path / "shell.yaml").write_text(SHELL_SWEEP)
-    (tmp_path / "train.sh").write_text(SHELL_TRAINER)
+    (tmp_path / "train.sh").write_text(f"cat helper.py {SHELL_TRAINER}")
     (tmp_path / "helper.py").write_text("RATE = 1\n")
     trained = tmp_path / "runs" / "trained"
     monkeypatch.setenv("TRAINED", str(trained))
