@@ -35,10 +35,10 @@ from benchmarks.results import (
     read_measurements,
     select_values_by_round,
 )
+from minrl.config import ModelConfig
+from minrl.config.compose import compose
+from minrl.config.machine import cpu_supports_bfloat16
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.machine import cpu_supports_bfloat16
 from minrl.trainer.models.pretrained import fetch_model
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 

@@ -12,11 +12,11 @@ from pathlib import Path
 
 from benchmarks.audited.releases import Settings, install_trl, record_trl
 from benchmarks.audited.replay import largest_error
+from minrl.config.compose import compose
 from minrl.extras.audit.expectation import ExpectedFormula
 from minrl.extras.audit.experiment import derive_formula
 from minrl.extras.audit.result import Audit
 from minrl.extras.audit.run import audit_recording, run_audit
-from minrl.trainer.config.compose import compose
 
 DEFAULT_SETTINGS = (
     "algorithm=grpo algorithm.reward=zero_one algorithm.loss_agg_mode=token_mean algorithm.kl_loss_coef=0"

@@ -12,11 +12,11 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+from minrl.config import TaskConfig
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TaskConfig
+from minrl.core.rollout import PlayedTurn, Problem, ToolCall
 from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.models.prompts import render_chat, template_supports_tools
-from minrl.trainer.rollout import PlayedTurn, Problem, ToolCall
 from minrl.trainer.sampling.multi_turn.chat_format import CLOSING_TOKENS, ChatFormat
 from minrl.trainer.sampling.multi_turn.check import build_chat_format
 from minrl.trainer.tasks.calculator import add

@@ -17,11 +17,9 @@ from typing import Any
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.files import write_checksummed_json
-from minrl.sweeps.planning.ledger import read_ledger
-from minrl.sweeps.planning.trials import read_plan
-from minrl.trainer.records.directory import MIRROR_FILE, TrialRecord
-from minrl.trainer.records.reevaluation import read_all_metric_lines
-from minrl.trainer.records.tracking.contents import (
+from minrl.records.directory import MIRROR_FILE, TrialRecord
+from minrl.records.reevaluation import read_all_metric_lines
+from minrl.records.tracking.contents import (
     final_state_tags,
     iter_metric_values,
     list_artifact_files,
@@ -30,9 +28,11 @@ from minrl.trainer.records.tracking.contents import (
     read_run_params,
     read_run_tags,
 )
-from minrl.trainer.records.tracking.database import ARTIFACTS_DIR
-from minrl.trainer.records.tracking.parent import ensure_sweep_run, finish_sweep_run, sync_sweep_to_mlflow
-from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
+from minrl.records.tracking.database import ARTIFACTS_DIR
+from minrl.records.tracking.parent import ensure_sweep_run, finish_sweep_run, sync_sweep_to_mlflow
+from minrl.records.tracking.store import MlflowTarget, prepare_mlflow_store
+from minrl.sweeps.planning.ledger import read_ledger
+from minrl.sweeps.planning.trials import read_plan
 
 DatabaseRow = Mapping[str, Any]
 

@@ -19,10 +19,10 @@ from unittest import mock
 from transformers import StoppingCriteriaList
 
 from benchmarks.peer.tool_work import SearchTask, draw_words, write_scripted_model
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.device import pick_device
+from minrl.config.compose import compose
+from minrl.config.device import pick_device
+from minrl.core.rollout import Episode, Problem, Rollout
 from minrl.trainer.custom_code.open_episodes import close_episodes
-from minrl.trainer.rollout import Episode, Problem, Rollout
 from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.sampling.build import build_sampler
 from minrl.trainer.sampling.decoding.network import NativeDecoder

@@ -20,12 +20,12 @@ from rich.console import Console
 
 from benchmarks.peer.work import suppress_eos_token
 from benchmarks.results import CPU_TIME, WALL_TIME, CsvResultWriter
+from minrl.config import TrialConfig
+from minrl.config.compose import compose
+from minrl.config.device import pick_device
+from minrl.core.rollout import Problem
 from minrl.core.text_table import TextTable
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.device import pick_device
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
-from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.sampling.build import build_sampler
 

@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from minrl.trainer.config.accelerators import ACCELERATORS
-from minrl.trainer.config.compose import compose
+from minrl.config.accelerators import ACCELERATORS
+from minrl.config.compose import compose
 from minrl.trainer.trial.forecast.compute_time import estimate_times
 from minrl.trainer.trial.forecast.estimate import estimate_saving_seconds
 from minrl.trainer.trial.forecast.memory import estimate_memory

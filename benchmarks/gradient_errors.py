@@ -14,10 +14,10 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import cast
 
+from minrl.config import TrialConfig
+from minrl.config.compose import compose
 from minrl.core.allocator import keep_freed_memory
 from minrl.core.text_table import align_columns
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.trial.base_models.ensure import ensure_base_model

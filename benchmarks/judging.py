@@ -14,13 +14,13 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from minrl.core.rollout import Verdict
 from minrl.core.text_table import Cell, TextTable
 from minrl.trainer.data.cleaning.reference_checker import read_checker_versions
 from minrl.trainer.data.prepared import read_answer_type, read_prepared_dataset
 from minrl.trainer.rewards.answers import Expects, Reference
 from minrl.trainer.rewards.answers.forms import make_equivalent_forms, make_near_misses
 from minrl.trainer.rewards.answers.pool import CheckerPool
-from minrl.trainer.rollout import Verdict
 
 JUDGEMENTS = Path(__file__).parents[1] / "tests" / "trainer" / "rewards" / "answers" / "judgements.csv"
 

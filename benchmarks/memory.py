@@ -21,12 +21,12 @@ from rich.console import Console
 from transformers import PreTrainedModel
 
 from benchmarks.results import PEAK_MEMORY, CsvResultWriter
+from minrl.config import ModelConfig
+from minrl.core.rollout import Problem, Rollout
 from minrl.core.text_table import TextTable
-from minrl.trainer.config import ModelConfig
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.collate import TokenBatch, collate_rollouts
 from minrl.trainer.models.logprobs import logprobs_and_entropies, response_hidden_states
-from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.forecast.memory import LOGITS_BYTES
 
 SHAPE = ModelConfig(hidden_size=128, intermediate_size=128, num_layers=1, num_heads=2)

@@ -14,10 +14,10 @@ from contextlib import nullcontext
 from pathlib import Path
 from statistics import median
 
+from minrl.config import ProgramConfig, TrialConfig
+from minrl.records.directory import ORIGIN_FILE, TrialIdentity, TrialRecord
 from minrl.sweeps.other_trainers.command_origin import WATCH_VARIABLE, CommandOrigin
 from minrl.sweeps.other_trainers.process import start_guarded_command
-from minrl.trainer.config import ProgramConfig, TrialConfig
-from minrl.trainer.records.directory import ORIGIN_FILE, TrialIdentity, TrialRecord
 
 REPEATS = 3
 OPENS = 50_000

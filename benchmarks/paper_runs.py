@@ -22,13 +22,13 @@ from minrl.analysis.figures.paper import LLAMA, read_digitised_curves, read_pape
 from minrl.analysis.measures.histories import Ints
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.means import Array
+from minrl.config import TrialConfig
+from minrl.config.compose import compose
+from minrl.config.required_passes import count_scored_responses
 from minrl.core import keys
 from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.sweeps.planning.power.statements import CONTROL, load_paper_endpoints
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.required_passes import count_scored_responses
 
 SCALES = ("paper_small", "paper_24gb", "paper_qwen_1_5b", "paper_qwen_7b", "paper_llama_3b")
 PAPER_STEPS = np.arange(301)

@@ -22,14 +22,14 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
-from minrl.trainer.config import ModelConfig, TrialConfig
-from minrl.trainer.config.compose import compose
+from minrl.config import ModelConfig, TrialConfig
+from minrl.config.compose import compose
 from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
 from minrl.trainer.engines.deepspeed_shard import DeepSpeedShard
 from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.distributed.launch import RankConfig
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.records.checkpoint import TrialProgress, save_checkpoint
+from minrl.trainer.recording.checkpoint import TrialProgress, save_checkpoint
 from minrl.trainer.trial.averaging import WeightAverage
 from minrl.trainer.trial.rank_worker import build_rank_worker, run_worker_rank
 from minrl.trainer.trial.restore import _load_newest_state

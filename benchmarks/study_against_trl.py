@@ -28,8 +28,8 @@ from benchmarks.page import format_markdown_table
 from benchmarks.peer.environment import cache_dir, ensure_trl_python
 from benchmarks.peer.turns import build_subprocess_env
 from benchmarks.peer.work import CURVE_K, FINAL_K, StepWorkload
+from minrl.config.compose import compose
 from minrl.core import keys
-from minrl.trainer.config.compose import compose
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 
 SEEDS = (0, 1)

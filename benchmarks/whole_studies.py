@@ -11,11 +11,11 @@ from collections.abc import Callable, Mapping, Sequence
 import numpy as np
 
 from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.study import StudyCell, build_imported_study
 from minrl.analysis.statistics.means import ALPHA, Array
 from minrl.core.text_table import TextTable
 from minrl.extras.gate.requirements import GateOutcome, Requirement, evaluate_requirements
-from minrl.extras.imports import LoggedRun
-from minrl.extras.imports.study import StudyCell, build_imported_study
 
 SEEDS = (3, 5)
 BATCH = 50

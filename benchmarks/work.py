@@ -23,14 +23,15 @@ import torch
 from torch.utils.flop_counter import FlopCounterMode
 from transformers import AutoModelForCausalLM
 
+from minrl.config import ModelConfig, TrialConfig
+from minrl.config.choices import Dtype, EngineBackend, Ratio, Rejected
+from minrl.config.compose import compose
+from minrl.config.required_passes import count_scored_problems
+from minrl.core.rollout import Group, Problem, Rollout, Scores, Scoring, Verdict
 from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.trainer.algorithm.mini_batches import MiniBatch
-from minrl.trainer.config import ModelConfig, TrialConfig
-from minrl.trainer.config.choices import Dtype, EngineBackend, Ratio, Rejected
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.required_passes import count_scored_problems
 from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.engines.deepspeed_shard import DeepSpeedShard
 from minrl.trainer.engines.distributed.launch import LocalLauncher, read_rank_config
@@ -40,8 +41,7 @@ from minrl.trainer.models.attention import get_compute_dtype
 from minrl.trainer.models.build import build_hf_config
 from minrl.trainer.models.cpu_kernels import use_fast_cpu_kernels
 from minrl.trainer.models.lora import load_training_models
-from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Scoring, Verdict
+from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.build import build_components, close_components

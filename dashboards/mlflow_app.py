@@ -5,7 +5,7 @@ import warnings
 
 from starlette.types import ASGIApp
 
-from minrl.trainer.records.tracking.store import explain_store_errors, import_mlflow
+from minrl.records.tracking.store import explain_store_errors, import_mlflow
 
 
 def make_mlflow_app(uri: str) -> ASGIApp:

@@ -16,7 +16,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from minrl.analysis.figures.style import assign_series_styles
 from minrl.core.errors import ConfigError
-from minrl.trainer.records.tracking.view import SweepPage, format_group_id, sweep_page_path
+from minrl.records.tracking.view import SweepPage, format_group_id, sweep_page_path
 
 START_PATH = "/minrl-start"
 WAIT_SECONDS = 5

@@ -30,11 +30,11 @@ if TYPE_CHECKING:
     from minrl.api.sweep_calls import Tuning, sweep, tune
     from minrl.api.training import Evaluation, Trial, evaluate, train
     from minrl.core.errors import ConfigError, MachineError, TrialError
+    from minrl.core.rollout import Episode, Graded, PlayedTurn, Problem, ToolCall, ToolError, Verdict
     from minrl.extras.audit.result import Audit
     from minrl.extras.gate.result import Gate
     from minrl.extras.rehearsal.results import Rehearsal
     from minrl.trainer.algorithm import AdvantageInputs, LossInputs, compares_responses, needs_greedy
-    from minrl.trainer.rollout import Episode, Graded, PlayedTurn, Problem, ToolCall, ToolError, Verdict
     from minrl.trainer.step.interface import Step
     from minrl.trainer.step.response import Response
 
@@ -101,7 +101,7 @@ _MODULES = {
     "extras.gate.result": ("Gate",),
     "analysis.compare.comparisons": ("PairedDifference",),
     "core.errors": ("ConfigError", "MachineError", "TrialError"),
-    "trainer.rollout": ("Problem", "Verdict", "Graded", "Episode", "PlayedTurn", "ToolCall", "ToolError"),
+    "core.rollout": ("Problem", "Verdict", "Graded", "Episode", "PlayedTurn", "ToolCall", "ToolError"),
     "trainer.algorithm": ("AdvantageInputs", "LossInputs", "compares_responses", "needs_greedy"),
     "trainer.step.interface": ("Step",),
     "trainer.step.response": ("Response",),

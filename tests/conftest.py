@@ -104,7 +104,7 @@ Minrl = Callable[..., subprocess.CompletedProcess[str]]
 def without_cached_checks() -> Generator[None]:
     """Tests in this process patch what the checks call, which the cache cannot know. Their subprocesses do use it."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(importlib.import_module("minrl.trainer.config.check_cache"), "find_results_folder", lambda: None)
+        patch.setattr(importlib.import_module("minrl.config.check_cache"), "find_results_folder", lambda: None)
         yield
 
 
@@ -146,7 +146,7 @@ def initialised_database(tmp_path_factory: pytest.TempPathFactory) -> Path:
     from sqlalchemy import event
     from sqlalchemy.engine import Engine
 
-    from minrl.trainer.records.tracking.store import connect_to_mlflow
+    from minrl.records.tracking.store import connect_to_mlflow
 
     @event.listens_for(Engine, "connect")
     def without_waiting_for_the_disk(connection: object, _: object) -> None:
@@ -162,7 +162,7 @@ def initialised_database(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def store_uri(initialised_database: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
     """A real SQLite store of the test's own at ``tmp_path / "mlflow.db"``, ready to be written to."""
     from minrl.core.addresses import default_tracking_uri
-    from minrl.trainer.records.tracking.store import prepare_mlflow_store
+    from minrl.records.tracking.store import prepare_mlflow_store
 
     monkeypatch.delenv("MLFLOW_TRACKING_URI", raising=False)
     shutil.copy(initialised_database, tmp_path / "mlflow.db")

@@ -2,8 +2,8 @@
 
 from typing import NamedTuple
 
-from minrl.trainer.records.recipes import build_recipe, diff_settings
-from minrl.trainer.records.trial_ids import base_model_hash, compute_trial_id
+from minrl.trainer.recording.recipes import build_recipe, diff_settings
+from minrl.trainer.recording.trial_ids import base_model_hash, compute_trial_id
 
 
 class Ids(NamedTuple):

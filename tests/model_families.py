@@ -303,9 +303,9 @@ def logprob_gap(first, second):
 
 def update_once(engine, lr):
     """One update on responses that are longer than the sliding window."""
+    from minrl.config import AlgorithmConfig
+    from minrl.core.rollout import Problem, Rollout
     from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
-    from minrl.trainer.config import AlgorithmConfig
-    from minrl.trainer.rollout import Problem, Rollout
 
     problem, lengths = Problem("p", "p", "1", "set", "easy"), (12, 3, 9)
     rollouts = [Rollout(problem, n, (5, 6), tuple(range(5 * n, 6 * n)), "", "stop") for n in lengths]

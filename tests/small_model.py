@@ -3,7 +3,7 @@
 import json
 from dataclasses import replace
 
-from minrl.trainer.config import ModelConfig
+from minrl.config import ModelConfig
 
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=32, num_layers=1, num_heads=1)
 TEMPLATE = "{% for m in messages %}[{{ m.role }}]{{ m.content }}{% endfor %}[assistant]"

@@ -17,14 +17,14 @@ import pytest
 import yaml
 
 from minrl.cli import main
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
 from tests.in_process import run_minrl
 from tests.small_model import write_copies, write_model, write_rows
 from tests.sweeps.conftest import SECOND_LONG, command_environment
 from tests.sweeps.without_ray import train_here
 
 ROOT = Path(__file__).parents[1]
-LOGS = ROOT / "tests" / "extras" / "imports" / "data"
+LOGS = ROOT / "tests" / "analysis" / "imports" / "data"
 TRIAL = "runs/single/grpo-seed0-1a2b3c4d"
 SMALL = [*SECOND_LONG, "trainer.steps=2", "task.params.heldout_problems=8"]
 SMALL_BASE = [setting for setting in SMALL if setting.startswith(("model.", "task."))]

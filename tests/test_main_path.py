@@ -15,8 +15,8 @@ from scipy import stats
 
 import minrl
 from minrl.core import keys
-from minrl.trainer.records.directory import AVERAGED_DIR, TrialRecord
-from minrl.trainer.records.reevaluation import read_all_metric_lines
+from minrl.records.directory import AVERAGED_DIR, TrialRecord
+from minrl.records.reevaluation import read_all_metric_lines
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.run import run_trial
 from tests.in_process import run_minrl

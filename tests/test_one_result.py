@@ -17,13 +17,13 @@ from minrl import open_study
 from minrl.core import keys
 from minrl.dashboards.documents import build_document
 from minrl.dashboards.documents.session import DashboardSession
+from minrl.records.directory import TrialRecord
+from minrl.records.reevaluation import read_all_metric_lines
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.progress.conclusion import print_sweep_summary
 from minrl.sweeps.progress.mlflow_summary import build_mlflow_summary
 from minrl.sweeps.progress.sweep_result import describe_sweep
 from minrl.sweeps.storage.stopping import StopRequest
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.reevaluation import read_all_metric_lines
 from tests.analysis.publication.reading import Page
 from tests.conftest import Minrl
 from tests.written_sweep import RESPONSES, write_sweep

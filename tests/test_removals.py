@@ -9,15 +9,15 @@ ALLOWED = {
     "temporary folders": """
         minrl/core/files.py minrl/extras/rehearsal/run.py sweeps/other_trainers/guard.py
         sweeps/storage/archives.py sweeps/storage/shared_folder.py sweeps/storage/trial.py sweeps/storage/trial_reuse.py
-        trainer/models/saving.py trainer/records/earlier_ends.py trainer/records/owner.py
-        trainer/records/temporary_files.py trainer/trial/rehearsal/edge_cases.py
+        trainer/models/saving.py minrl/records/earlier_ends.py minrl/records/owner.py
+        minrl/records/temporary_files.py trainer/trial/rehearsal/edge_cases.py
     """,
     "copies": """
-        trainer/records/source.py trainer/records/tracking/background.py trainer/records/tracking/wandb_run.py
+        minrl/records/source.py minrl/records/tracking/background.py minrl/records/tracking/wandb_run.py
     """,
-    "checkpoints that newer ones replace": "sweeps/specs/trl_train.py trainer/records/checkpoint.py",
+    "checkpoints that newer ones replace": "sweeps/specs/trl_train.py trainer/recording/checkpoint.py",
     "what was kept elsewhere first": """
-        trainer/records/reevaluation.py trainer/trial/checkpoints.py trainer/trial/finish.py
+        minrl/records/reevaluation.py trainer/trial/checkpoints.py trainer/trial/finish.py
     """,
     "what the user names": "sweeps/running/repair/disk_space.py sweeps/running/repair/retired.py",
 }

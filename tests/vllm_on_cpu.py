@@ -78,7 +78,7 @@ def _patch_sampler(module):
 
 
 PATCHES = {
-    "minrl.trainer.config.machine": _allow_vllm_without_gpu,
+    "minrl.config.machine": _allow_vllm_without_gpu,
     "minrl.trainer.sampling.vllm_isolation": _patch_isolation,
     "minrl.trainer.sampling.vllm_sampler": _patch_sampler,
 }

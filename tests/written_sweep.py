@@ -8,12 +8,12 @@ from typing import Any
 
 import numpy as np
 
+from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.core.files import write_checksummed_json
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
-from minrl.trainer.records.plan import PLAN_FILE
-from minrl.trainer.records.reevaluation import clear_named_evaluation, write_final_metrics
+from minrl.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.plan import PLAN_FILE
+from minrl.records.reevaluation import clear_named_evaluation, write_final_metrics
 from minrl.trainer.step.settings import scheduled_learning_rate
 
 STEPS, PROBLEMS, RESPONSES = 4, 64, 4

@@ -15,10 +15,10 @@ from pathlib import Path
 import torch
 from torch.utils import cpp_extension
 
+from minrl.config.machine import MIN_CAPABILITY_BFLOAT16
 from minrl.core.errors import MachineError, UnsuitableMachineError
 from minrl.core.host import available_cores, read_host_memory
 from minrl.core.machine_check import GIB, MachineFinding, find_compiler_problems, raise_if_fatal
-from minrl.trainer.config.machine import MIN_CAPABILITY_BFLOAT16
 
 JOB_BYTES = 9 * GIB  # assumed peak of one compiler job
 PIP = (sys.executable, "-m", "pip", "--disable-pip-version-check")

@@ -44,7 +44,7 @@ ROOT = Path(__file__).parent.parent
 EQUIVALENT = ROOT / "tools/mutation_equivalent.yaml"
 PROJECT_PACKAGES = {"conftest", "minrl", "tests"}
 NEVER_RELOADED = (
-    "minrl.trainer.config",
+    "minrl.config",
     "minrl.core.errors",
     "minrl.core.files",
     "minrl.core.keys",

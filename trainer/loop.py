@@ -6,16 +6,16 @@ A method is a function of a `Step`. All presets use `default_step`, and differ o
 import time
 from collections.abc import Callable
 
+from minrl.config.choices import Rejected
 from minrl.core import keys
 from minrl.core.errors import ConfigError, SyncError
 from minrl.core.notes import print_note_once
+from minrl.records.samples import GroupRow
 from minrl.trainer.algorithm.custom_functions import load_step_function
-from minrl.trainer.config.choices import Rejected
 from minrl.trainer.custom_code.loading import add_location_to_errors
 from minrl.trainer.custom_code.stop_signals import confirm_custom_results, track_custom_results
 from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
-from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.records.samples import GroupRow
+from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.step.checked_step import CheckedStep
 from minrl.trainer.step.collect import RolloutCollector, get_refresh_interval
 from minrl.trainer.step.components import TrialComponents

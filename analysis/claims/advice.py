@@ -28,7 +28,7 @@ from minrl.analysis.runs.method_settings import format_variant_line
 from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.analysis.runs.setups import list_run_setups
-from minrl.trainer.config.run_names import RunDescription, format_run_descriptions
+from minrl.config.run_names import RunDescription, format_run_descriptions
 
 MIN_STEPS = round(1 / WINDOW_SHARE)  # in a shorter run, no step counts as early
 FIRST_SEEDS = 4  # added to runs that are too few for a test

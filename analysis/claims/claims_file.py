@@ -25,13 +25,13 @@ from minrl.analysis.measures.x_axis import XAxis, parse_budget
 from minrl.analysis.runs.tuning import TUNED_SUFFIX
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.analysis.statistics.means import Array
+from minrl.config import default_settings
+from minrl.config.metrics import describe_unknown_metric
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import parse_user_path
 from minrl.core.keys import EVALUATIONS
 from minrl.core.schemas import check_schema
 from minrl.core.values import read_yaml
-from minrl.trainer.config import default_settings
-from minrl.trainer.config.metrics import describe_unknown_metric
 
 CLAIMS_FILE = Path(__file__).with_name("claims.yaml")
 # Claims of other papers. Each file has the name of the sweep that creates its runs.

@@ -26,7 +26,7 @@ from minrl.analysis.statistics.means import (
     as_float,
 )
 from minrl.analysis.statistics.shares import ShareEstimate
-from minrl.trainer.config.run_names import RunDescription, format_run_descriptions
+from minrl.config.run_names import RunDescription, format_run_descriptions
 
 
 @dataclass(frozen=True)

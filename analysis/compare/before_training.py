@@ -20,8 +20,8 @@ from minrl.analysis.runs.replicates import BASE_SEED, get_base_weights_ids
 from minrl.analysis.statistics.means import Array, estimate_mean
 from minrl.analysis.statistics.sampling_noise import gap_exceeds_sampling_noise, infer_effective_responses
 from minrl.analysis.statistics.unpaired import estimate_welch_difference
+from minrl.config.measurement import SettingRole, classify_setting
 from minrl.core import keys
-from minrl.trainer.config.measurement import SettingRole, classify_setting
 
 _ALPHA = 0.001  # low, because a false alarm takes the answer from a sound study
 _HARDWARE_TOLERANCE = 0.01  # of the scale: other hardware can change a greedy evaluation by this much

@@ -13,9 +13,9 @@ from minrl.analysis.measures.histories import RunHistories, complete_metric_key
 from minrl.analysis.measures.metric_aliases import split_into_word_set
 from minrl.analysis.measures.shared_steps import RunMeasurement
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
+from minrl.config.measurement import NOT_SET, TOOL_PARAMS_PREFIX
 from minrl.core import keys
 from minrl.core.values import join_truncated
-from minrl.trainer.config.measurement import NOT_SET, TOOL_PARAMS_PREFIX
 
 _MAX_LISTED_SETTINGS = 6  # in a message, which counts the others
 _MAX_GROUP_SIZE = 64  # responses to one problem

@@ -8,7 +8,7 @@ from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.compare.selection import RunIdsByPair
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.means import MIN_UNITS
-from minrl.trainer.records.looks import EARLIER_LOOKS_KEY
+from minrl.records.looks import EARLIER_LOOKS_KEY
 
 
 def count_units_at_looks(pool: Runs, sides: Sequence[RunIdsByPair], is_paired: bool) -> tuple[int, ...]:

@@ -15,10 +15,10 @@ from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS
 from minrl.analysis.runs.problems import PROBLEMS_TABLE
 from minrl.analysis.runs.step_tables import collect_step_tables
 from minrl.analysis.runs.stores.history import matches_any_glob
+from minrl.config.compose import override_key
+from minrl.config.measurement import NOT_SET, SettingRole, classify_setting
+from minrl.config.schema import operational_settings
 from minrl.core.values import format_scalar, parse_scalar
-from minrl.trainer.config.compose import override_key
-from minrl.trainer.config.measurement import NOT_SET, SettingRole, classify_setting
-from minrl.trainer.config.schema import operational_settings
 
 REEVALUATED = "reevaluated:"  # also in baseline files: before a setting that only an evaluation after training had
 _SECTIONS = ("task.", "model.", "rollout.", "engine.", "evaluation.", "heldout")

@@ -36,10 +36,10 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.analysis.statistics.means import MIN_UNITS
+from minrl.config.base_evaluation import NO_BASE_EVALUATION
 from minrl.core import keys
 from minrl.core.run_score import ACCURACY, CURVE, NOTABLE_CUT_OFF_SHARE, RESULT_EVALUATIONS
 from minrl.core.values import join_truncated
-from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
 
 TRAINING_HEADINGS = {"entropy_late": "entropy", "kl_late": "KL"}  # by endpoint
 _PERCENT = NumberFormat(point_size=0.01)

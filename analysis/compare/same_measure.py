@@ -28,9 +28,7 @@ from minrl.analysis.measures.headlines import classify_metric, infer_better_dire
 from minrl.analysis.measures.metric_aliases import split_into_word_set
 from minrl.analysis.runs import UNTRAINED_SUFFIX
 from minrl.analysis.runs.evaluations import HEADLINE, read_logged_evaluations
-from minrl.core import keys
-from minrl.core.values import join_truncated
-from minrl.trainer.config.measurement import (
+from minrl.config.measurement import (
     NOT_SET,
     SAMPLING_PARAMETERS,
     TEMPERATURE,
@@ -39,6 +37,8 @@ from minrl.trainer.config.measurement import (
     classify_setting,
     effective_sampling_values,
 )
+from minrl.core import keys
+from minrl.core.values import join_truncated
 
 MEASURED_DIFFERENTLY = "measured differently"
 _MAX_PEER_RATIO = 1.25  # a factor between scores of one variant

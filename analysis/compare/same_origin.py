@@ -14,7 +14,7 @@ from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.runs.origins import read_run_origins
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated, pluralize
-from minrl.trainer.records.origin_differences import (
+from minrl.records.origin_differences import (
     GPU_TYPE,
     OriginDifferences,
     find_origin_differences,

@@ -21,8 +21,8 @@ from minrl.analysis.measures.headlines import infer_better_direction
 from minrl.analysis.measures.metric_aliases import split_into_word_set
 from minrl.analysis.measures.name_words import BENCHMARK_NAME
 from minrl.analysis.runs.stores.history import matches_any_glob
+from minrl.config.measurement import SettingRole, classify_setting
 from minrl.core import keys
-from minrl.trainer.config.measurement import SettingRole, classify_setting
 
 MAX_UNSHARED_SHARE = 0.05  # of a run's problems
 

@@ -13,9 +13,9 @@ from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.measures.cumulative_cost import pivot_metric_by_step
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_setting_value
+from minrl.config.choices import LossAggMode
 from minrl.core import keys
 from minrl.core.values import pluralize
-from minrl.trainer.config.choices import LossAggMode
 
 Settings = Mapping[str, Any]  # those of one run, without the ones that it has not set
 _HELD_OUT_DATA = "task.params.eval."

@@ -22,7 +22,7 @@ from minrl.analysis.runs.columns import read_columns
 from minrl.analysis.runs.declarations import Declarations, parse_declarations
 from minrl.core import keys
 from minrl.core.errors import ConfigError, did_you_mean
-from minrl.trainer.records.origin import Origin
+from minrl.records.origin import Origin
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -35,9 +35,9 @@ from minrl.analysis.runs.upgrade import StoredSweep
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.limits import LimitError, check_unpacked_size, check_value_count
 from minrl.core.tables.sizes import CELLS_PER_VALUE, measure_parquet_size
-from minrl.trainer.records.masked_copies import mask_environment
-from minrl.trainer.records.origin import Origin
-from minrl.trainer.records.source import CODE_DIR
+from minrl.records.masked_copies import mask_environment
+from minrl.records.origin import Origin
+from minrl.records.source import CODE_DIR
 
 ARCHIVE_SUFFIX = ".zip"
 BUILT_IN_ARCHIVES_DIR = Path(__file__).parents[1] / "shipped"  # archives that are part of minrl

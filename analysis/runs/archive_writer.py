@@ -41,9 +41,9 @@ from minrl.core.files import atomic_path
 from minrl.core.installation import installed_version
 from minrl.core.notes import print_note_once
 from minrl.core.terminal import escape_unprintable, with_progress_bar
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.masked_copies import read_masked_file
-from minrl.trainer.records.source import list_private_files, list_withheld_code
+from minrl.records.directory import TrialRecord
+from minrl.records.masked_copies import read_masked_file
+from minrl.records.source import list_private_files, list_withheld_code
 
 RECORDED_PACKAGES = ("mlflow", "numpy", "pandas", "pyarrow")
 _ZSTD_LEVEL = 19  # zstd level: slow, but an archive is written only once

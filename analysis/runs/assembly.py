@@ -6,8 +6,8 @@ from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.frames import build_metric_table
 from minrl.analysis.runs.origins import find_variant_outputs
 from minrl.analysis.runs.upgrade import StoredSweep, upgrade_runs
-from minrl.trainer.records.masked_copies import mask_plan
-from minrl.trainer.records.origin import Origin
+from minrl.records.masked_copies import mask_plan
+from minrl.records.origin import Origin
 
 
 def assemble_runs(

@@ -22,11 +22,11 @@ from minrl.analysis.runs.default_rewards import label_default_rewards
 from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS, format_setting_value
 from minrl.analysis.runs.setups import describe_model_and_task
 from minrl.analysis.runs.stores.history import matches_any_glob
+from minrl.config.measurement import SAMPLING_PARAMETERS
+from minrl.config.run_names import short_model_name
+from minrl.config.schema import operational_settings
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.measurement import SAMPLING_PARAMETERS
-from minrl.trainer.config.run_names import short_model_name
-from minrl.trainer.config.schema import operational_settings
 
 log = logging.getLogger(__name__)
 

@@ -2,9 +2,9 @@
 
 import pandas as pd
 
-from minrl.trainer.config.choices import Baseline, Normalize, Objective, Reward, Sign
-from minrl.trainer.config.reward_choice import can_train_on_scores
-from minrl.trainer.config.schema import AlgorithmConfig
+from minrl.config.choices import Baseline, Normalize, Objective, Reward, Sign
+from minrl.config.reward_choice import can_train_on_scores
+from minrl.config.schema import AlgorithmConfig
 
 REWARD_COLUMN = "algorithm.reward"
 DEFAULT_LABEL = "default"

@@ -15,6 +15,9 @@ import pandas as pd
 from minrl.analysis.runs.setups import SETUP_COLUMNS, add_setup_columns
 from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.history import MetricHistory
+from minrl.config import default_settings
+from minrl.config.compose import flatten_config_dict
+from minrl.config.stored_settings import read_added_settings
 from minrl.core import keys
 from minrl.core.masking import find_secrets, mask_for_name, mask_secrets
 from minrl.core.values import (
@@ -24,9 +27,6 @@ from minrl.core.values import (
     quote_colliding_values,
     quote_if_reformatted,
 )
-from minrl.trainer.config import default_settings
-from minrl.trainer.config.compose import flatten_config_dict
-from minrl.trainer.config.stored_settings import read_added_settings
 
 _UNSET_TEXTS = ("", "null", "None")  # how MLflow stores a parameter that is not set
 TEXT_COLUMNS = (

@@ -16,12 +16,12 @@ from minrl.analysis.runs.upgrade import StoredSweep
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import pluralize
-from minrl.trainer.records.directory import LifecycleState, TrialRecord
-from minrl.trainer.records.earlier_ends import find_earlier_end, list_earlier_end_steps
-from minrl.trainer.records.reevaluation import read_final_eval_settings
-from minrl.trainer.records.repair import find_record_damage
-from minrl.trainer.records.stop_request import read_stop_request
-from minrl.trainer.records.tracking.contents import final_state_tags
+from minrl.records.directory import LifecycleState, TrialRecord
+from minrl.records.earlier_ends import find_earlier_end, list_earlier_end_steps
+from minrl.records.reevaluation import read_final_eval_settings
+from minrl.records.repair import find_record_damage
+from minrl.records.stop_request import read_stop_request
+from minrl.records.tracking.contents import final_state_tags
 
 _STEPS = "trainer.steps"
 _WAITS_AT_STEP = "waits to continue from step "

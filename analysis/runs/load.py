@@ -24,11 +24,11 @@ from minrl.core.addresses import parse_sqlite_path, redact_credentials
 from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError, DamagedError, did_you_mean
 from minrl.core.values import pluralize
-from minrl.trainer.records.directory import ORIGIN_FILE
-from minrl.trainer.records.masked_copies import mask_environment
-from minrl.trainer.records.origin import Origin
-from minrl.trainer.records.plan import PLAN_FILE
-from minrl.trainer.records.tracking.sweep_choice import strip_sweep_id
+from minrl.records.directory import ORIGIN_FILE
+from minrl.records.masked_copies import mask_environment
+from minrl.records.origin import Origin
+from minrl.records.plan import PLAN_FILE
+from minrl.records.tracking.sweep_choice import strip_sweep_id
 
 ReadProgress = Callable[[int, int], None]  # arguments: runs read so far, runs to read
 _origins_by_digest: dict[str, Origin] = {}  # a dashboard loads its sweep every second

@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from functools import cache
 from typing import Any
 
+from minrl.config.preset_files import PRESETS_DIR
 from minrl.core.values import format_scalar, read_yaml
-from minrl.trainer.config.preset_files import PRESETS_DIR
 
 _RESAMPLING = {"algorithm.rejected": "resample", "algorithm.resample_rounds": 10}
 _BOTH_FILTERS = {"algorithm.keep_all_correct": False, "algorithm.keep_all_wrong": False}

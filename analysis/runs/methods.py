@@ -17,10 +17,10 @@ from minrl.analysis.runs.method_settings import format_variant_line, list_known_
 from minrl.analysis.runs.settings import get_settings_by_variant, select_studied_settings
 from minrl.analysis.runs.stores.history import matches_any_glob
 from minrl.analysis.runs.tuning import list_tuned_settings
+from minrl.config import TrialConfig, default_settings
+from minrl.config.compose import flatten_config
 from minrl.core import keys
 from minrl.core.values import join_truncated
-from minrl.trainer.config import TrialConfig, default_settings
-from minrl.trainer.config.compose import flatten_config
 
 SettingTexts = Mapping[str, str]  # by dotted name, as in a sweep file
 

@@ -8,9 +8,9 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import ORIGIN
-from minrl.trainer.records.file_changes import MIN_RUNS
-from minrl.trainer.records.origin import Origin
-from minrl.trainer.records.origin_differences import (
+from minrl.records.file_changes import MIN_RUNS
+from minrl.records.origin import Origin
+from minrl.records.origin_differences import (
     AcceptedEdit,
     OpenEdit,
     StaleCache,

@@ -9,10 +9,10 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import build_metric_table, build_run_table
 from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.history import concat_histories
+from minrl.config import TrialConfig
+from minrl.config.compose import flatten_config
 from minrl.core import keys
 from minrl.core.values import format_scalar
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import flatten_config
 
 
 @dataclass(frozen=True)

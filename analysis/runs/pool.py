@@ -26,9 +26,9 @@ from minrl.analysis.runs.declarations import merge_declarations
 from minrl.analysis.runs.frames import build_metric_table, format_grid_cells, format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED, renumber_bases
 from minrl.analysis.runs.stores.history import MetricHistory
+from minrl.config import default_settings
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import default_settings
 
 log = logging.getLogger(__name__)
 

@@ -16,7 +16,7 @@ RESPONSE_FOLDERS = (SAMPLES_FOLDER, GROUPS_FOLDER)  # archives have these only o
 def read_samples(
     sources: Sequence[Runs], seeds: Collection[int] | None = None, step: StepSelector = "last"
 ) -> pd.DataFrame:
-    """One row per recorded response, with the columns of `trainer.records.samples.SampleRow`.
+    """One row per recorded response, with the columns of `records.samples.SampleRow`.
 
     The arguments, the first columns and the errors are those of `read_step_tables`.
     """
@@ -26,7 +26,7 @@ def read_samples(
 def read_training_groups(
     sources: Sequence[Runs], seeds: Collection[int] | None = None, step: StepSelector = "last"
 ) -> pd.DataFrame:
-    """Like `read_samples`, for training responses, with the columns of `trainer.records.samples.GroupRow`."""
+    """Like `read_samples`, for training responses, with the columns of `records.samples.GroupRow`."""
     return read_step_tables(GROUPS_FOLDER, "training responses", sources, seeds, step)
 
 

@@ -4,8 +4,8 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.runs import Runs
+from minrl.config.required_passes import count_scored_problems, count_scored_responses
 from minrl.core import keys
-from minrl.trainer.config.required_passes import count_scored_problems, count_scored_responses
 
 _SIZE_KEYS = ["rollout.score_problems", "rollout.prompts_per_step", "rollout.n"]
 

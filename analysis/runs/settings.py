@@ -19,8 +19,8 @@ from minrl.analysis.runs.comparability import (
 )
 from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS, format_setting_value
 from minrl.analysis.runs.tuning import drop_tuned_settings
+from minrl.config import default_settings
 from minrl.core.values import join_truncated
-from minrl.trainer.config import default_settings
 
 MAX_FULLY_PAIRED = 12  # with more variants, not all pairs are compared, because their number grows quadratically
 MAX_NAMED_SETTINGS = 4  # settings named in the message that there is no switch

@@ -10,8 +10,8 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.columns import read_columns
+from minrl.config.run_names import RunDescription, build_run_description, format_run_descriptions
 from minrl.core import keys
-from minrl.trainer.config.run_names import RunDescription, build_run_description, format_run_descriptions
 
 SETUP_COLUMNS = ("model", "task", "heldout")
 _SETUP_PREFIXES = ("model.", "task.", "evaluation.", "program.command")  # settings that describe the model and the task

@@ -15,7 +15,7 @@ from minrl.core.addresses import default_tracking_uri, redact_credentials
 from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path
 from minrl.core.values import read_yaml
-from minrl.trainer.records.plan import find_plan_file
+from minrl.records.plan import find_plan_file
 
 
 def open_source(

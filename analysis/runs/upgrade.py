@@ -35,15 +35,15 @@ from minrl.analysis.runs.frames import (
 )
 from minrl.analysis.runs.setups import add_setup_columns
 from minrl.analysis.runs.stores.history import MetricHistory, matches_any_glob
+from minrl.config.choices import Reward
+from minrl.config.compose import flatten_config_dict
+from minrl.config.stored_settings import upgrade_settings
 from minrl.core import keys
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json
-from minrl.trainer.config.choices import Reward
-from minrl.trainer.config.compose import flatten_config_dict
-from minrl.trainer.config.stored_settings import upgrade_settings
-from minrl.trainer.records.looks import EARLIER_LOOKS_KEY, Plan, list_trial_ids
-from minrl.trainer.records.plan import list_submission_files
-from minrl.trainer.records.upgrade import (
+from minrl.records.looks import EARLIER_LOOKS_KEY, Plan, list_trial_ids
+from minrl.records.plan import list_submission_files
+from minrl.records.upgrade import (
     REEVALUATED,
     REPLACED_PREFIX,
     find_outdated_reason,

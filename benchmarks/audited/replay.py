@@ -8,15 +8,15 @@ from pathlib import Path
 
 import torch
 
+from minrl.config import TrialConfig
+from minrl.config.compose import compose
+from minrl.core.rollout import Group, Problem, Rollout, Verdict
 from minrl.extras.audit.model import get_initial_weights, write_probe_model
 from minrl.extras.audit.recording import ProbeRecording, RecordedResponse
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import load_policy
-from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 PROBLEM = Problem("", "", "", "", "")
 

@@ -9,7 +9,7 @@ from statistics import median
 
 import torch
 
-from minrl.trainer.config.accelerators import ACCELERATORS
+from minrl.config.accelerators import ACCELERATORS
 
 
 class JsonResultWriter:

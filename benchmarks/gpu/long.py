@@ -28,9 +28,9 @@ from benchmarks.gpu.rig import (
     count_update_flops,
     make_random_groups,
 )
+from minrl.core.rollout import Group
 from minrl.trainer.models.tree_attention import TREE_ATTENTION
 from minrl.trainer.models.varlen_attention import VARLEN_ATTENTION
-from minrl.trainer.rollout import Group
 
 PADDED = "sdpa"
 ATTENTION_LABELS = {VARLEN_ATTENTION: "packed, varlen", TREE_ATTENTION: "shared, in rows", PADDED: "padded"}

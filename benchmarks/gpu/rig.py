@@ -10,17 +10,17 @@ from torch import Tensor
 from transformers import AutoModelForCausalLM, PreTrainedModel
 
 from benchmarks.peer.work import Coin, suppress_eos_token
+from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
+from minrl.config.choices import Architecture, Baseline, Normalize
+from minrl.core.rollout import Group, Problem, Rollout, Scores
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import MiniBatch, split_into_mini_batches
-from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
-from minrl.trainer.config.choices import Architecture, Baseline, Normalize
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.attention import configure_attention, get_compute_dtype
 from minrl.trainer.models.build import build_character_tokenizer, build_hf_config
 from minrl.trainer.models.decoder_shape import DecoderShape
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 from minrl.trainer.rewards.grading import grade_rollouts
-from minrl.trainer.rollout import Group, Problem, Rollout, Scores
 from minrl.trainer.sampling.native_sampler import NativeSampler
 from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 

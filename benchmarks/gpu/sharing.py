@@ -76,7 +76,7 @@ def time_minrl_command(name: str, folder: Path, *arguments: str) -> tuple[float,
     subprocess.run(command, check=True, cwd=folder, env=build_subprocess_env())
     seconds = time.monotonic() - start
     # Imported here, because it needs Hydra.
-    from minrl.trainer.records.directory import TrialRecord
+    from minrl.records.directory import TrialRecord
 
     records = [TrialRecord(file.parent) for file in (folder / name).rglob("metrics.jsonl")]
     lines = [line.metrics for record in records for line in record.metric_lines()]

@@ -18,7 +18,7 @@ from benchmarks.gpu.card import (
     time_call,
 )
 from benchmarks.gpu.rig import SMOLLM2, TINY, BenchmarkTrainer, build_benchmark_trainer, count_update_flops
-from minrl.trainer.rollout import Group
+from minrl.core.rollout import Group
 
 PROMPTS, LENGTH, ROUNDS = 32, 128, 5
 

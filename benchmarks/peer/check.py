@@ -15,11 +15,11 @@ from benchmarks.peer.ours import compose_workload_config
 from benchmarks.peer.turns import ROOT, build_subprocess_env
 from benchmarks.peer.work import StepWorkload, read_workload
 from minrl.core import keys
+from minrl.core.rollout import Group
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.rewards.grading import grade_rollouts
-from minrl.trainer.rollout import Group
 from minrl.trainer.trial.build import build_components
 
 UPDATES = 3

@@ -15,15 +15,15 @@ from benchmarks.peer.meter import PhaseMeter, reset_peak_mib
 from benchmarks.peer.tool_work import SEARCHED_PAGES
 from benchmarks.peer.turns import WorkerMessage, serve
 from benchmarks.peer.work import StepWorkload, read_workload, suppress_eos_token
+from minrl.config import ModelConfig, TaskConfig, TrialConfig
+from minrl.config.choices import Dtype
+from minrl.config.compose import compose
 from minrl.core import keys
-from minrl.trainer.config import ModelConfig, TaskConfig, TrialConfig
-from minrl.trainer.config.choices import Dtype
-from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.loop import train_step
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_tokenizer
 from minrl.trainer.models.prompts import encode_prompts
-from minrl.trainer.records.checkpoint import TrialProgress
+from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.trial.build import build_components
 from minrl.trainer.trial.memory import free_memory_and_reset_peak
 

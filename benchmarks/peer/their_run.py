@@ -16,9 +16,9 @@ import torch
 
 from benchmarks.peer.theirs import build_grpo_config, build_trl_trainer
 from benchmarks.peer.work import CURVE_K, FINAL_K, read_workload
+from minrl.core.rollout import Problem, Verdict
 from minrl.trainer.data.heldout_sample import select_fixed_sample, select_validation_problems
 from minrl.trainer.models.prompts import render_prompts
-from minrl.trainer.rollout import Problem, Verdict
 
 EVALUATION_BATCH = 64  # responses
 

@@ -24,8 +24,8 @@ from benchmarks.peer.meter import PhaseMeter, reset_peak_mib
 from benchmarks.peer.tool_work import RESPONSE_TEMPLATE, SEARCHED_PAGES
 from benchmarks.peer.turns import WorkerMessage, open_parent_channel
 from benchmarks.peer.work import StepWorkload, read_workload
+from minrl.core.rollout import Graded, Verdict
 from minrl.trainer.models.prompts import render_prompts
-from minrl.trainer.rollout import Graded, Verdict
 
 
 class MeteredGRPOTrainer(GRPOTrainer):  # type: ignore[misc]

@@ -9,8 +9,8 @@ import torch
 from transformers import LlamaConfig, LlamaForCausalLM, PreTrainedModel
 
 from benchmarks.peer.work import Coin
+from minrl.core.rollout import Problem
 from minrl.trainer.models.build import build_character_tokenizer
-from minrl.trainer.rollout import Problem
 
 MAX_TURN_WORDS, CHOICES = 64, 4
 # Each word, call and answer is one token. After a word of WORDS[k], the model writes k more words.

@@ -12,11 +12,11 @@ from typing import Any
 import torch
 from transformers import PreTrainedModel
 
-from minrl.trainer.config import ModelConfig, TaskConfig
+from minrl.config import ModelConfig, TaskConfig
+from minrl.core.rollout import Problem, Verdict
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.data.order import ProblemOrder
-from minrl.trainer.rollout import Problem, Verdict
 
 # For `suppress_eos_token`. A token with a logit of -40 is sampled once in e^40 tokens.
 CONSTANT = 1.0

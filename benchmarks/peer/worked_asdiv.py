@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-from minrl.trainer.rollout import Problem, Verdict
+from minrl.core.rollout import Problem, Verdict
 from minrl.trainer.tasks.asdiv import AsdivTask
 
 

@@ -3,11 +3,11 @@
 from collections.abc import Sequence
 from pathlib import Path
 
+from minrl.config import TrialConfig, needs_base_training
+from minrl.config.compose import compose, override_key
+from minrl.config.unused_settings import UNUSED_BY_BASE, warn_unused_overrides
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
-from minrl.trainer.config import TrialConfig, needs_base_training
-from minrl.trainer.config.compose import compose, override_key
-from minrl.trainer.config.unused_settings import UNUSED_BY_BASE, warn_unused_overrides
 from minrl.trainer.evaluation.request import EvaluationRequest
 from minrl.trainer.trial.display.progress import open_base_training_display
 from minrl.trainer.trial.gpus import hold_gpus

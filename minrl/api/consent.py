@@ -10,6 +10,7 @@ from pathlib import Path
 
 import typer
 
+from minrl.records.directory import TrialRecord
 from minrl.trainer.custom_code.approved_hashes import (
     CODE_FOLDER_KEY,
     find_module_in_folder,
@@ -19,7 +20,6 @@ from minrl.trainer.custom_code.approved_hashes import (
     save_module_approval,
 )
 from minrl.trainer.custom_code.loading import set_code_search_folder
-from minrl.trainer.records.directory import TrialRecord
 
 
 def collect_allowed_modules(

@@ -25,8 +25,8 @@ from minrl.analysis.runs import slices
 from minrl.api.arguments import as_string_list, parse_x_axis
 from minrl.api.shown import Html, NoFigure
 from minrl.api.study_runs import StudyRuns
+from minrl.config import default_settings
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import default_settings
 
 NOTEBOOK_WIDTH = 820  # pixels; it fits JupyterLab with its file browser in a window of 1280
 

@@ -5,6 +5,8 @@ from pathlib import Path
 
 from rich.console import Console
 
+from minrl.config.accelerators import MachineSpec, parse_machine
+from minrl.config.compose import config_to_dict
 from minrl.core.masking import find_secrets, mask_secrets
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
@@ -41,8 +43,6 @@ from minrl.sweeps.running.submitting import print_plan_changes
 from minrl.sweeps.running.sweep_checks import check_sweep_data, find_machine_problems
 from minrl.sweeps.running.trial_folders import report_not_reused
 from minrl.sweeps.storage.bases import describe_base_models
-from minrl.trainer.config.accelerators import MachineSpec, parse_machine
-from minrl.trainer.config.compose import config_to_dict
 from minrl.trainer.trial.forecast.estimate import TrialEstimate
 from minrl.trainer.trial.machine_needs import GPU_SIZE_TOPIC
 from minrl.trainer.trial.preflight import first_problem_and_prompt, longest_prompt_tokens

@@ -6,9 +6,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.api.consent import collect_allowed_trial_modules
+from minrl.config import TrialConfig
 from minrl.core.errors import MachineError
 from minrl.core.terminal import open_console
-from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.frozen_code import freeze_custom_code
 from minrl.trainer.evaluation.display import (
     describe_evaluation_plan,

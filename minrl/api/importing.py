@@ -4,14 +4,14 @@ import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
+from minrl.analysis.imports.study import ImportResult
+from minrl.analysis.imports.summary import build_last_step_table, describe_metric_renames
+from minrl.analysis.imports.writing import resolve_import_target, write_imported_study
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.api.notes import NoteLogger
 from minrl.api.sources import derive_study_name, read_external_sources
 from minrl.core.commands import format_cli_command
 from minrl.core.terminal import open_console
-from minrl.extras.imports.study import ImportResult
-from minrl.extras.imports.summary import build_last_step_table, describe_metric_renames
-from minrl.extras.imports.writing import resolve_import_target, write_imported_study
 
 
 def import_and_report(

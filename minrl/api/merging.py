@@ -2,11 +2,11 @@
 
 from pathlib import Path
 
+from minrl.config.machine import ADAPTER_DIR, check_adapter_merged, is_adapter_of_policy
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.machine import ADAPTER_DIR, check_adapter_merged, is_adapter_of_policy
-from minrl.trainer.records.adapter_base import find_adapter_base_model
-from minrl.trainer.records.checksums import CHECKSUMS_FILE, write_checksums
-from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, POLICIES_DIR, TrialRecord
+from minrl.records.checksums import CHECKSUMS_FILE, write_checksums
+from minrl.records.directory import AVERAGED_POLICY_DIR, POLICIES_DIR, TrialRecord
+from minrl.trainer.recording.adapter_base import find_adapter_base_model
 
 
 def merge_adapters(folder: Path, base: str | None = None) -> None:

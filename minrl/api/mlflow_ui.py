@@ -17,15 +17,15 @@ from minrl.core.terminal import open_console
 from minrl.dashboards.mlflow_app import make_mlflow_app
 from minrl.dashboards.mlflow_start import START_PATH, add_start_page
 from minrl.dashboards.serving import listen_on_free_port, serve_with_token
+from minrl.records.plan import read_intact_plan, read_sweep_id
+from minrl.records.tracking.parent import update_moved_run_pages
+from minrl.records.tracking.store import explain_store_errors, prepare_mlflow_store, store_error_types
+from minrl.records.tracking.view import RUNS_PER_PAGE, SweepPage, list_planned_cells, prepare_sweep_page
 from minrl.sweeps.planning.ledger import find_newest_sweep, list_sweep_names, list_trial_folders
 from minrl.sweeps.running.locks import is_sweep_running
 from minrl.sweeps.running.mlflow_archive import find_archive_page, send_archive_to_mlflow
 from minrl.sweeps.running.repair.syncing import list_syncable_sweeps, sync_to_mlflow
 from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.trainer.records.plan import read_intact_plan, read_sweep_id
-from minrl.trainer.records.tracking.parent import update_moved_run_pages
-from minrl.trainer.records.tracking.store import explain_store_errors, prepare_mlflow_store, store_error_types
-from minrl.trainer.records.tracking.view import RUNS_PER_PAGE, SweepPage, list_planned_cells, prepare_sweep_page
 
 DEFAULT_PORT = 5000
 

@@ -178,7 +178,7 @@ def import_runs(
         >>> minrl.import_runs(scores, "scores")
         <Study scores: 4 runs of new, old>
     """
-    from minrl.extras.imports.writing import (  # only here, because they need the readers
+    from minrl.analysis.imports.writing import (  # only here, because they need the readers
         resolve_import_target,
         write_imported_study,
     )

@@ -6,9 +6,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.api.sweeping import SweepRequest
+from minrl.config.compose import flatten_override, override_key
 from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
+from minrl.records.plan import SUBMISSION_KEY, read_plan
 from minrl.sweeps.file.overrides import format_override
 from minrl.sweeps.file.spec import list_built_in_sweeps, parse_evaluation_name
 from minrl.sweeps.planning.evaluation_edits import name_evaluation
@@ -16,9 +18,7 @@ from minrl.sweeps.planning.evaluations import has_saved_models
 from minrl.sweeps.planning.ledger import read_ledger, require_sweep
 from minrl.sweeps.run import submit_sweep
 from minrl.sweeps.running.submission import Submission, plan_sweep
-from minrl.trainer.config.compose import flatten_override, override_key
 from minrl.trainer.evaluation.named import HELDOUT_SETS, is_greedy, list_size_settings, names_heldout_sets
-from minrl.trainer.records.plan import SUBMISSION_KEY, read_plan
 
 DEFAULT_K = 64
 

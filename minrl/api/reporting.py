@@ -39,7 +39,7 @@ def write_report(
 
 
 def _log_report_and_figures(report: Path, sweep_dir: Path, uri: str) -> None:
-    from minrl.trainer.records.tracking.parent import log_sweep_artifacts  # only here, because MLflow takes seconds
+    from minrl.records.tracking.parent import log_sweep_artifacts  # only here, because MLflow takes seconds
 
     log_sweep_artifacts(uri, sweep_dir.name, [report], sweep_dir=sweep_dir)
     log_sweep_artifacts(uri, sweep_dir.name, sorted((sweep_dir / "figures").glob("*.png")), "figures", sweep_dir)

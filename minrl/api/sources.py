@@ -14,6 +14,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from minrl.analysis.imports.baseline_file import has_baseline_format
+from minrl.analysis.imports.study_file.description import STUDY_FILE_NAME, find_study_file, load_study_files
 from minrl.analysis.runs import IMPORTED
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
 from minrl.analysis.runs.load import ReadProgress
@@ -28,14 +30,12 @@ from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import parse_user_path, read_json
 from minrl.core.values import join_truncated
-from minrl.extras.imports.baseline_file import has_baseline_format
-from minrl.extras.imports.study_file.description import STUDY_FILE_NAME, find_study_file, load_study_files
-from minrl.trainer.records.plan import PLAN_FILE, find_plan_file, list_submission_files
-from minrl.trainer.records.tracking.database import query_trial_states
-from minrl.trainer.records.tracking.sweep_choice import strip_sweep_id
+from minrl.records.plan import PLAN_FILE, find_plan_file, list_submission_files
+from minrl.records.tracking.database import query_trial_states
+from minrl.records.tracking.sweep_choice import strip_sweep_id
 
 if TYPE_CHECKING:
-    from minrl.extras.imports.study import ImportResult
+    from minrl.analysis.imports.study import ImportResult
 
 PYTHON_COMMAND = "open_study"  # in place of a command, for advice
 _MAX_JOINED_NAMES = 3  # more sources are named after the first
@@ -82,7 +82,7 @@ def resolve_sources(
             raise _make_unused_option_error(flags, sweeps, runs_dir, command)
     if not baseline_files:
         return opened
-    from minrl.extras.imports.baseline_runs import read_baseline  # only here, because it needs the readers
+    from minrl.analysis.imports.baseline_runs import read_baseline  # only here, because it needs the readers
 
     baselines = tuple(read_baseline(parse_user_path(file, "SOURCE")) for file in dict.fromkeys(baseline_files))
     return replace(opened, baselines=baselines)
@@ -101,7 +101,7 @@ def read_external_sources(
     sources: Sequence[str], options: ReadOptions, name: str, command: str, progress: ReadProgress | None = None
 ) -> ImportResult:
     """Files, folders and servers of other tools as one study. Raises `ConfigError` if they form none."""
-    from minrl.extras.imports.read_files import read_or_detect_study
+    from minrl.analysis.imports.read_files import read_or_detect_study
 
     # Archives need not exist as files, because they may be built in.
     paths = [source for source in sources if not _is_url(source) and not source.endswith(ARCHIVE_SUFFIX)]
@@ -251,7 +251,7 @@ def _is_glob_or_part(source: str) -> bool:
     """Whether it names files by ``*``, or a part of a file by ``#``."""
     if not re.search(r"[*?#[]", source) or Path(source).exists():
         return False
-    from minrl.extras.imports.detection.sources import source_exists
+    from minrl.analysis.imports.detection.sources import source_exists
 
     return source_exists(source)
 

@@ -9,15 +9,15 @@ import torch
 
 from minrl.api.arguments import PathLike, resolve_runs_dir
 from minrl.api.settings import Settings, as_overrides
+from minrl.config.compose import compose
+from minrl.config.schema import find_trunk_references
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Scores
 from minrl.core.terminal import open_console
 from minrl.trainer.algorithm.mini_batches import MiniBatch
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.schema import find_trunk_references
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.loop import begin_step, end_step
-from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.rollout import Scores
+from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.step.checked_step import CheckedStep
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.response import Response

@@ -13,12 +13,15 @@ from minrl.api.consent import can_ask_user, collect_allowed_modules
 from minrl.api.mlflow_pages import write_mlflow_pages
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
+from minrl.core.file_hashes import hash_json
 from minrl.core.notes import print_note_once
 from minrl.core.seeds import parse_seeds
 from minrl.core.slurm import read_current_attempt
 from minrl.core.terminal import escape_unprintable, open_console
 from minrl.core.values import pluralize
 from minrl.extras.rehearsal.results import Rehearsal
+from minrl.records.plan import find_plan_file
+from minrl.records.tracking.store import choose_store_for_training
 from minrl.sweeps.file.changes import (
     ALL_TRIALS,
     NO_CHANGES,
@@ -62,9 +65,6 @@ from minrl.sweeps.slurm.roles import JobRole, choose_job_role
 from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.storage.shared_folder import SharedFolder, open_shared_sweep_folder
 from minrl.sweeps.storage.slurm_jobs import JobCommand
-from minrl.trainer.records.content_hashes import hash_json
-from minrl.trainer.records.plan import find_plan_file
-from minrl.trainer.records.tracking.store import choose_store_for_training
 
 
 @dataclass(frozen=True, kw_only=True)

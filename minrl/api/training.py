@@ -21,9 +21,9 @@ from minrl.api.child import call_in_child
 from minrl.api.settings import Settings, as_overrides, find_custom_code_dirs
 from minrl.core.errors import TrialError
 from minrl.core.installation import require_full_install
+from minrl.records.directory import LifecycleState, TrialRecord
+from minrl.records.reevaluation import read_all_metric_lines
 from minrl.trainer.evaluation.request import EvaluationRequest, check_output_folder, choose_default_k
-from minrl.trainer.records.directory import LifecycleState, TrialRecord
-from minrl.trainer.records.reevaluation import read_all_metric_lines
 
 
 @dataclass(frozen=True)

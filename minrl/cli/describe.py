@@ -43,13 +43,13 @@ def describe_command(
     if (schema is None) == (not sources):
         raise ConfigError("name files or a folder, as in `minrl describe results/`, or give only --schema")
     if schema is not None:
-        from minrl.extras.imports.study_file.description import build_study_file_schema
+        from minrl.analysis.imports.study_file.description import build_study_file_schema
         from minrl.sweeps.file.schema import build_sweep_schema
 
         typer.echo(
             json.dumps(build_study_file_schema() if schema is SchemaKind.study else build_sweep_schema(), indent=1)
         )
         return
-    from minrl.extras.imports.read_files import write_detected_study_file
+    from minrl.analysis.imports.read_files import write_detected_study_file
 
     typer.echo("\n".join(write_detected_study_file(sources, reading.to_read_options(), out, force)[1]))

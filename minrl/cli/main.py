@@ -242,7 +242,7 @@ def _explain_import_errors() -> Iterator[None]:
         yield
     except ImportError, OSError:
         if "transformers" in sys.modules:
-            from minrl.trainer.config.torch_packages import check_torch_packages
+            from minrl.config.torch_packages import check_torch_packages
 
             check_torch_packages()
         raise

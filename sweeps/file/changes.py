@@ -4,10 +4,10 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from minrl.config.compose import compose, override_key
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.seeds import parse_seeds
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.trainer.config.compose import compose, override_key
 
 MAX_GPU_SEEDS = 3
 DATA_KEY = "task.params.train"

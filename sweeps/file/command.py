@@ -7,10 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from minrl.core.errors import ConfigError, did_you_mean
-from minrl.core.values import UnquotedScalar, format_scalar, is_lossless_to_format, parse_scalar
-from minrl.sweeps.file.values import parse_duration
-from minrl.trainer.config.external_trainer import (
+from minrl.config.external_trainer import (
     BUILT_IN_PLACEHOLDERS,
     RESULTS,
     ProgramConfig,
@@ -18,6 +15,9 @@ from minrl.trainer.config.external_trainer import (
     encode_argument_list,
     list_placeholder_names,
 )
+from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.values import UnquotedScalar, format_scalar, is_lossless_to_format, parse_scalar
+from minrl.sweeps.file.values import parse_duration
 
 LOG_FORMATS = ("trl", "verl", "mlflow", "tensorboard", "wandb", "jsonl", "table")
 CUSTOM_TRAINER_KEYS = ("resume", "evaluate", "metrics", "time_limit", "silence")

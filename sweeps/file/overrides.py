@@ -3,9 +3,9 @@
 import re
 from typing import Any
 
+from minrl.config.bare_words import BARE_WORDS
+from minrl.config.preset_files import PRESET_GROUPS
 from minrl.core.values import format_scalar, parse_scalar
-from minrl.trainer.config.bare_words import BARE_WORDS
-from minrl.trainer.config.preset_files import PRESET_GROUPS
 
 
 class CollectionText(str):

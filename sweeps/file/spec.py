@@ -8,6 +8,16 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from minrl.config.compose import (
+    REWARD_KEY,
+    check_unquoted_value,
+    has_reward_function,
+    is_free_form,
+    list_checker_task_overrides,
+    override_key,
+)
+from minrl.config.external_trainer import ProgramConfig
+from minrl.config.model import parse_variant_at_step
 from minrl.core.encodings import decode_text
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import parse_user_path
@@ -29,16 +39,6 @@ from minrl.sweeps.file.values import (
     parse_tags,
     parse_tuning_record,
 )
-from minrl.trainer.config.compose import (
-    REWARD_KEY,
-    check_unquoted_value,
-    has_reward_function,
-    is_free_form,
-    list_checker_task_overrides,
-    override_key,
-)
-from minrl.trainer.config.external_trainer import ProgramConfig
-from minrl.trainer.config.model import parse_variant_at_step
 from minrl.trainer.custom_code.loading import find_module_file, split_function_names
 
 SPECS_DIR = Path(__file__).parents[1] / "specs"

@@ -8,11 +8,11 @@ from typing import Any
 
 import yaml
 
+from minrl.config.bare_words import BARE_WORDS
 from minrl.core.errors import ConfigError
 from minrl.core.outputs import write_output
 from minrl.core.values import read_yaml
 from minrl.sweeps.file.spec import SweepSpec, list_built_in_modules
-from minrl.trainer.config.bare_words import BARE_WORDS
 
 GENERATED_FILE_SUFFIX = "_from_command.yaml"
 GENERATED_FILE_MARKER = "# `minrl sweep` wrote this file from its command line, and writes it again each time.\n"

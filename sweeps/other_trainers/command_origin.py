@@ -14,33 +14,33 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Self
 
+from minrl.config import TrialConfig
 from minrl.core.code_copy import read_from_copy
-from minrl.sweeps.other_trainers.open_calls import create_report, has_kernel_support
-from minrl.sweeps.planning.command_files import list_command_files, list_command_paths
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.custom_code.file_versions import (
+from minrl.core.file_versions import (
     read_file_stamp,
     read_file_version,
     read_file_versions,
     read_versioned_content,
 )
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.origin import ABSENT, UNKNOWN_VERSION, Origin, read_origin, start_histories, write_origin
-from minrl.trainer.records.origin_recorder import (
+from minrl.records.directory import TrialRecord
+from minrl.records.origin import ABSENT, UNKNOWN_VERSION, Origin, read_origin, start_histories, write_origin
+from minrl.sweeps.other_trainers.open_calls import create_report, has_kernel_support
+from minrl.sweeps.planning.command_files import list_command_files, list_command_paths
+from minrl.trainer.recording.origin_recorder import (
     LIBRARIES,
     describe_gpu,
     describe_project,
     find_trial_root,
     list_commits,
 )
-from minrl.trainer.records.project_files import (
+from minrl.trainer.recording.project_files import (
     ProjectFile,
     is_script,
     locate_project_file,
     name_project_file,
     read_project_files,
 )
-from minrl.trainer.records.used_files import FileEvent, UsedFiles
+from minrl.trainer.recording.used_files import FileEvent, UsedFiles
 
 WATCH_VARIABLE = "MINRL_WATCH_FILES"
 # These may need privileges, which a watched process cannot gain.

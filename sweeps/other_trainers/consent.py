@@ -7,15 +7,16 @@ from pathlib import Path
 
 import typer
 
+from minrl.config.external_trainer import list_command_placeholders
 from minrl.core.errors import ConfigError
+from minrl.core.file_hashes import hash_json
 from minrl.core.files import write_atomically
 from minrl.core.masking import find_secrets, mask_secrets
 from minrl.core.terminal import escape_unprintable
 from minrl.sweeps.file.command import format_command_setting
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.trainer.config.external_trainer import list_command_placeholders
 from minrl.trainer.custom_code.approved_hashes import ALLOWED_CODE_FILE, read_json_or_empty
-from minrl.trainer.records.content_hashes import command_fingerprint, hash_json
+from minrl.trainer.recording.content_hashes import command_fingerprint
 
 ALLOW_COMMAND = "--allow-command"
 

@@ -6,13 +6,13 @@ from collections.abc import Mapping, Sequence
 from functools import reduce
 from pathlib import Path
 
+from minrl.analysis.imports import DIVERGENCE_METRIC, LoggedRun
+from minrl.analysis.imports.detection.detect import read_trainer_logs
+from minrl.analysis.imports.detection.tables import parse_sheet
+from minrl.analysis.imports.formats import console
+from minrl.analysis.imports.metric_names import add_per_token_entropy, map_to_minrl_metric_names
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core.errors import ConfigError
-from minrl.extras.imports import DIVERGENCE_METRIC, LoggedRun
-from minrl.extras.imports.detection.detect import read_trainer_logs
-from minrl.extras.imports.detection.tables import parse_sheet
-from minrl.extras.imports.formats import console
-from minrl.extras.imports.metric_names import add_per_token_entropy, map_to_minrl_metric_names
 
 IMPORT_FORMAT_NAMES = {"trl": "trainer_state", "verl": "jsonl"}  # other kinds have the same names in `minrl import`
 

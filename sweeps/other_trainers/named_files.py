@@ -12,6 +12,8 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
+from minrl.config import TrialConfig
+from minrl.config.external_trainer import find_command_files
 from minrl.core.code_copy import (
     find_copied_source,
     get_active_copy,
@@ -20,6 +22,14 @@ from minrl.core.code_copy import (
     share_copy_with_children,
 )
 from minrl.core.errors import ConfigError
+from minrl.core.file_hashes import file_hash
+from minrl.core.file_versions import read_file_stamp
+from minrl.records.copy_rules import find_secret_files
+from minrl.records.directory import TrialRecord
+from minrl.records.file_changes import FileChanges, WatchedFile, WatchedFiles, record_watched_files
+from minrl.records.owner import is_command_running
+from minrl.records.plan import find_plan_file
+from minrl.records.source import read_trial_source
 from minrl.sweeps.other_trainers.process import compile_mention
 from minrl.sweeps.planning.command_files import (
     find_named_files,
@@ -27,17 +37,7 @@ from minrl.sweeps.planning.command_files import (
     list_possible_files,
 )
 from minrl.sweeps.planning.commands import format_shell_command
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.external_trainer import find_command_files
-from minrl.trainer.custom_code.file_hashes import file_hash
-from minrl.trainer.custom_code.file_versions import read_file_stamp
-from minrl.trainer.records.copy_rules import find_secret_files
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.file_changes import FileChanges, WatchedFile, WatchedFiles, record_watched_files
-from minrl.trainer.records.owner import is_command_running
-from minrl.trainer.records.plan import find_plan_file
-from minrl.trainer.records.project_files import is_script
-from minrl.trainer.records.source import read_trial_source
+from minrl.trainer.recording.project_files import is_script
 
 _READS_OWN_NAME = re.compile(
     rb"basename[\s\"(-]*(?:\$\{?(?:0|BASH_SOURCE)|__file__|sys\.argv\[0)|\$\{(?:0|BASH_SOURCE(?:\[0\])?)(?:##|%\.)"

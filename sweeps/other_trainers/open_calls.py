@@ -4,7 +4,7 @@ The guard loads this file by its path, so it imports only the standard library. 
 opens, runs or renames a file, until a thread of the guard has noted its path (`man 2 seccomp_unotify`). This needs
 Linux 5.5, and no privileges. In return, the processes cannot gain privileges, as with `sudo`.
 
-The report has a line of JSON for each `FileEvent` of `trainer.records.used_files`.
+The report has a line of JSON for each `FileEvent` of `trainer.recording.used_files`.
 """
 
 import ctypes

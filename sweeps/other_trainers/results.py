@@ -11,14 +11,14 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
+from minrl.analysis.imports.detection.detect import detect_study
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import join_truncated
-from minrl.extras.imports.detection.detect import detect_study
-from minrl.trainer.records.directory import FINAL_DIR, MetricLine, TrialRecord
-from minrl.trainer.records.reevaluation import write_final_metrics
-from minrl.trainer.records.solve_counts import SCHEMA, write_solve_count_table
+from minrl.records.directory import FINAL_DIR, MetricLine, TrialRecord
+from minrl.records.reevaluation import write_final_metrics
+from minrl.records.solve_counts import SCHEMA, write_solve_count_table
 
 _ACCURACY_KEY = re.compile(rf"val/(?P<set>[^/]+)/{keys.AVERAGE_AT}(?P<k>\d+)")
 _MAX_RESPONSES = 256
@@ -64,7 +64,7 @@ def record_evaluation_results(record: TrialRecord, folder: Path, step: int, requ
 
 
 def _build_solve_counts(problems: pa.Table | None, keys_by_set: Mapping[str, str]) -> pd.DataFrame | None:
-    """The rows of `trainer.records.solve_counts`.
+    """The rows of `records.solve_counts`.
 
     None unless each set has results, and these are shares of few responses.
     """

@@ -9,8 +9,29 @@ from collections.abc import Callable, Generator
 from contextlib import suppress
 from pathlib import Path
 
+from minrl.config import TrialConfig
+from minrl.config.external_trainer import RESULTS, split_command_without_outputs
 from minrl.core.errors import ConfigError, RankDiedError
 from minrl.core.signals import STOP_SIGNALS
+from minrl.records.abandoned import REASON_FILE, move_aside
+from minrl.records.checksums import CHECKSUMS_FILE, write_checksums
+from minrl.records.directory import (
+    MIRROR_FILE,
+    PROGRAM_KEY,
+    TRAINED_KEY,
+    LifecycleState,
+    MetricLine,
+    TrialIdentity,
+    TrialRecord,
+    TrialStatus,
+)
+from minrl.records.owner import lock_trial_dir, run_heartbeat
+from minrl.records.reevaluation import delete_final_evaluation, keep_final_evaluation, read_final_eval_settings
+from minrl.records.repair import repair_trial_record
+from minrl.records.system_metrics import record_system_metrics
+from minrl.records.tracking.background import BackgroundMirror
+from minrl.records.tracking.mirror import MlflowMirror
+from minrl.records.tracking.store import MlflowTarget
 from minrl.sweeps.other_trainers.command_origin import CommandOrigin
 from minrl.sweeps.other_trainers.logs import MetricsByStep, TrainerLogReader, merge_resumed_metrics
 from minrl.sweeps.other_trainers.named_files import NamedFiles, StandInError
@@ -21,28 +42,7 @@ from minrl.sweeps.planning.command_files import (
     record_input_files,
 )
 from minrl.sweeps.planning.commands import OUTPUT_DIR, format_training_command, hash_evaluate_command
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.external_trainer import RESULTS, split_command_without_outputs
-from minrl.trainer.records.abandoned import REASON_FILE, move_aside
-from minrl.trainer.records.checksums import CHECKSUMS_FILE, write_checksums
-from minrl.trainer.records.directory import (
-    MIRROR_FILE,
-    PROGRAM_KEY,
-    TRAINED_KEY,
-    LifecycleState,
-    MetricLine,
-    TrialIdentity,
-    TrialRecord,
-    TrialStatus,
-)
-from minrl.trainer.records.environment import collect_environment
-from minrl.trainer.records.owner import lock_trial_dir, run_heartbeat
-from minrl.trainer.records.reevaluation import delete_final_evaluation, keep_final_evaluation, read_final_eval_settings
-from minrl.trainer.records.repair import repair_trial_record
-from minrl.trainer.records.system_metrics import record_system_metrics
-from minrl.trainer.records.tracking.background import BackgroundMirror
-from minrl.trainer.records.tracking.mirror import MlflowMirror
-from minrl.trainer.records.tracking.store import MlflowTarget
+from minrl.trainer.recording.environment import collect_environment
 from minrl.trainer.trial.early_stopping import EarlyStop, find_early_stop
 
 POLL_S = 0.5

@@ -6,14 +6,14 @@ A shared axis applies only where its setting is used. The other trials would be 
 import itertools
 from collections.abc import Mapping, Sequence
 
+from minrl.config import TrialConfig
+from minrl.config.choices import Normalize, Rejected
+from minrl.config.compose import compose
+from minrl.config.preset_files import PRESET_GROUPS
+from minrl.config.schema import REWARD_SETTINGS
+from minrl.config.unused_settings import is_setting_unused
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import Scalar, SweepSpec
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import Normalize, Rejected
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.preset_files import PRESET_GROUPS
-from minrl.trainer.config.schema import REWARD_SETTINGS
-from minrl.trainer.config.unused_settings import is_setting_unused
 from minrl.trainer.custom_code.parameter_defaults import may_take_parameter
 from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from functools import cache
 from pathlib import Path
 
+from minrl.config import TrialConfig
 from minrl.core.code_copy import (
     CodeCopy,
     find_copied_source,
@@ -16,18 +17,17 @@ from minrl.core.code_copy import (
     read_from_copy,
     read_source,
 )
+from minrl.core.file_hashes import hash_files
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated
+from minrl.records.copy_rules import find_private_files, find_secret_files
 from minrl.sweeps.planning.command_files import find_files_of_all_commands, is_code
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.dependencies import modules_loaded_from
-from minrl.trainer.custom_code.file_hashes import hash_files
 from minrl.trainer.custom_code.frozen_code import list_both_paths, list_module_files, list_modules_and_scripts
 from minrl.trainer.custom_code.loading import get_code_search_folder
 from minrl.trainer.custom_code.trial_hashes import is_site_packages_or_stdlib
-from minrl.trainer.records.copy_rules import find_private_files, find_secret_files
-from minrl.trainer.records.input_hashes import clear_code_caches, hash_trial_data, hash_trial_modules
+from minrl.trainer.recording.input_hashes import clear_code_caches, hash_trial_data, hash_trial_modules
 
 
 def attach_code(trials: Sequence[PlannedTrial], sweep_file: Path, has_storage: bool) -> list[PlannedTrial]:

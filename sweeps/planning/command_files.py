@@ -1,7 +1,7 @@
 """Finds the files that reach a command through its values and options, and which of them a finished trial has read.
 
 A file that the trainer writes can be named in the same way. So a trial that has begun is kept as long as the files
-that it started with are the same, except for outputs (`trainer.records.file_changes`).
+that it started with are the same, except for outputs (`records.file_changes`).
 """
 
 import os
@@ -12,21 +12,21 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from minrl.core.code_copy import (
-    find_copied_source,
-)
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.external_trainer import (
+from minrl.config import TrialConfig
+from minrl.config.external_trainer import (
     find_command_files,
     format_placeholder_value,
     list_placeholder_names,
     split_command_without_outputs,
 )
-from minrl.trainer.custom_code.file_hashes import hash_files
-from minrl.trainer.records.content_hashes import command_fingerprint, hash_json
-from minrl.trainer.records.directory import CODE_WARNINGS, PROGRAM_KEY, TrialRecord
-from minrl.trainer.records.file_changes import WATCHED_KEY, FileChanges, read_watched_files
-from minrl.trainer.records.project_files import is_script
+from minrl.core.code_copy import (
+    find_copied_source,
+)
+from minrl.core.file_hashes import hash_files, hash_json
+from minrl.records.directory import CODE_WARNINGS, PROGRAM_KEY, TrialRecord
+from minrl.records.file_changes import WATCHED_KEY, FileChanges, read_watched_files
+from minrl.trainer.recording.content_hashes import command_fingerprint
+from minrl.trainer.recording.project_files import is_script
 
 NAMED_FILES_KEY = "named"  # in the entry `PROGRAM_KEY` of environment.json
 LABEL_INPUT = "the label of the variant"  # among the inputs of a command that has {variant}

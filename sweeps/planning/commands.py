@@ -5,21 +5,21 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from minrl.core.values import UnquotedScalar, format_scalar, is_lossless_to_format, parse_scalar, quote_if_reformatted
-from minrl.sweeps.file.command import NumberSetting, bind_command_values, format_command_setting
-from minrl.sweeps.file.values import StopRules
-from minrl.sweeps.planning.command_files import describe_label, find_named_files, hash_command_files
-from minrl.trainer.config import ProgramConfig, TrialConfig
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.external_trainer import (
+from minrl.config import ProgramConfig, TrialConfig
+from minrl.config.compose import compose
+from minrl.config.external_trainer import (
     PORT,
     RESULTS,
     fill_placeholders,
     list_placeholder_names,
 )
-from minrl.trainer.custom_code.file_hashes import hash_files
-from minrl.trainer.records.content_hashes import command_fingerprint, hash_json
-from minrl.trainer.records.recipes import Recipe, SettingRules
+from minrl.core.file_hashes import hash_files, hash_json
+from minrl.core.values import UnquotedScalar, format_scalar, is_lossless_to_format, parse_scalar, quote_if_reformatted
+from minrl.sweeps.file.command import NumberSetting, bind_command_values, format_command_setting
+from minrl.sweeps.file.values import StopRules
+from minrl.sweeps.planning.command_files import describe_label, find_named_files, hash_command_files
+from minrl.trainer.recording.content_hashes import command_fingerprint
+from minrl.trainer.recording.recipes import Recipe, SettingRules
 
 PLACEHOLDER_MODEL = "external"  # placeholder for a model that minrl neither creates nor reads
 OUTPUT_DIR = "output"  # {dir}: the folder within the trial's folder for the command's files

@@ -9,28 +9,18 @@ from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from minrl.config import TrialConfig
 from minrl.core.code_copy import CodeCopy, read_from_copy
 from minrl.core.errors import ConfigError, did_you_mean
-from minrl.sweeps.planning.code import list_code_files, use_kept_code
-from minrl.sweeps.planning.command_files import list_command_files, list_command_paths
-from minrl.sweeps.planning.history import SweepHistory
-from minrl.sweeps.planning.ledger import list_trial_folders
-from minrl.sweeps.planning.submissions import load_code
-from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.sweeps.planning.unseen_edits import list_new_shards, list_stale_caches
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.custom_code.dependencies import list_parameter_files
-from minrl.trainer.custom_code.file_versions import (
+from minrl.core.file_versions import (
     MAX_READ_BYTES,
     matches_version,
     read_file_version,
     read_file_versions,
     remove_version_detail,
 )
-from minrl.trainer.custom_code.trial_hashes import has_custom_code
-from minrl.trainer.records.added_functions import has_only_gained_functions
-from minrl.trainer.records.origin import ABSENT, Origin, read_origin, start_histories
-from minrl.trainer.records.origin_differences import (
+from minrl.records.origin import ABSENT, Origin, read_origin, start_histories
+from minrl.records.origin_differences import (
     ACCEPTED_EDITS_KEY,
     OPEN_EDITS_KEY,
     STALE_CACHES_KEY,
@@ -45,9 +35,24 @@ from minrl.trainer.records.origin_differences import (
     read_accepted_edits,
     select_used_caches,
 )
-from minrl.trainer.records.origin_recorder import LIBRARIES, describe_project, describe_setup_versions, find_trial_root
-from minrl.trainer.records.packages import SiteFolder, read_package_versions
-from minrl.trainer.records.project_files import (
+from minrl.sweeps.planning.code import list_code_files, use_kept_code
+from minrl.sweeps.planning.command_files import list_command_files, list_command_paths
+from minrl.sweeps.planning.history import SweepHistory
+from minrl.sweeps.planning.ledger import list_trial_folders
+from minrl.sweeps.planning.submissions import load_code
+from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.sweeps.planning.unseen_edits import list_new_shards, list_stale_caches
+from minrl.trainer.custom_code.dependencies import list_parameter_files
+from minrl.trainer.custom_code.trial_hashes import has_custom_code
+from minrl.trainer.recording.added_functions import has_only_gained_functions
+from minrl.trainer.recording.origin_recorder import (
+    LIBRARIES,
+    describe_project,
+    describe_setup_versions,
+    find_trial_root,
+)
+from minrl.trainer.recording.packages import SiteFolder, read_package_versions
+from minrl.trainer.recording.project_files import (
     ProjectFile,
     locate_project_file,
     name_project_file,

@@ -3,11 +3,11 @@
 import math
 from collections.abc import Collection, Iterator, Sequence
 
+from minrl.config import TrialConfig
+from minrl.config.choices import Rejected
+from minrl.config.evaluation_steps import list_early_steps
 from minrl.core.values import join_truncated
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import Rejected
-from minrl.trainer.config.evaluation_steps import list_early_steps
 
 RESAMPLING_FACTOR = 4  # assumed for dynamic sampling: one group in four has both correct and wrong responses
 

@@ -10,7 +10,11 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from minrl.config import TrialConfig
+from minrl.config.compose import compose, flatten_config, override_key
+from minrl.config.schema import operational_settings
 from minrl.core.errors import ConfigError
+from minrl.core.file_hashes import hash_json
 from minrl.core.masking import mask_for_name
 from minrl.core.values import pluralize
 from minrl.sweeps.file.overrides import format_override, format_override_value
@@ -20,16 +24,12 @@ from minrl.sweeps.planning.history import SweepHistory
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.planning.plan_settings import read_planned_inputs
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import compose, flatten_config, override_key
-from minrl.trainer.config.schema import operational_settings
 from minrl.trainer.custom_code.static_analysis import names_used_by_custom_code
 from minrl.trainer.custom_code.task_loading import data_paths
 from minrl.trainer.evaluation.named import FINAL_SETTINGS, HELDOUT_SETS
 from minrl.trainer.evaluation.settings import is_dataset_task
-from minrl.trainer.records.content_hashes import hash_json
-from minrl.trainer.records.input_hashes import hash_trial_data
-from minrl.trainer.records.recipes import Recipe, diff_settings
+from minrl.trainer.recording.input_hashes import hash_trial_data
+from minrl.trainer.recording.recipes import Recipe, diff_settings
 
 _MAX_NAME_LENGTH = MAX_LABEL_LENGTH - 10
 _COLUMNS = "task.params.columns."

@@ -2,16 +2,16 @@
 
 from collections.abc import Iterator, Sequence
 
-from minrl.core.values import format_scalar, join_truncated
-from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.config.compose import flatten_config
-from minrl.trainer.config.measurement import (
+from minrl.config.compose import flatten_config
+from minrl.config.measurement import (
     NOT_SET,
     SAMPLING_PARAMETERS,
     SettingRole,
     classify_setting,
     effective_sampling_values,
 )
+from minrl.core.values import format_scalar, join_truncated
+from minrl.sweeps.planning.trials import PlannedTrial
 
 _SCORING_KEYS = ("evaluation.mean_of_sets", "task.correct_by", "task.correct_from")
 

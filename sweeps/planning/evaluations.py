@@ -7,10 +7,16 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from minrl.config import TaskConfig, TrialConfig
+from minrl.config.compose import override_key
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.keys import EVALUATIONS
 from minrl.core.masking import MASK, is_masked, mask_certain_secrets
 from minrl.core.values import pluralize
+from minrl.records.directory import AVERAGED_POLICY_DIR, RESTORED_FROM_KEY, TrialRecord
+from minrl.records.plan import SUBMISSION_KEY, read_plan
+from minrl.records.reevaluation import list_missing_evaluations, read_average_power, read_named_eval_settings
+from minrl.records.repair import find_record_damage
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.code import use_kept_code
@@ -19,19 +25,13 @@ from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
 from minrl.sweeps.planning.plan_changes import format_trial_names
 from minrl.sweeps.planning.submissions import get_submission_file, is_own_submission
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.config import TaskConfig, TrialConfig
-from minrl.trainer.config.compose import override_key
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.data.copies import select_trained_problems
 from minrl.trainer.evaluation.named import FINAL_SETTINGS, NamedEvaluation, apply_evaluation_settings, list_task_modules
 from minrl.trainer.evaluation.settings import PHRASING_PARAMS, is_dataset_task, list_modules_in_overrides
-from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, RESTORED_FROM_KEY, TrialRecord
-from minrl.trainer.records.input_hashes import MODULE_PREFIX, hash_trial_inputs
-from minrl.trainer.records.plan import SUBMISSION_KEY, read_plan
-from minrl.trainer.records.reevaluation import list_missing_evaluations, read_average_power, read_named_eval_settings
-from minrl.trainer.records.repair import find_record_damage
+from minrl.trainer.recording.input_hashes import MODULE_PREFIX, hash_trial_inputs
 
 _USED_SECTIONS = ("task", "rollout", "engine")  # besides `FINAL_SETTINGS` and the chat template
 _UNUSED_PREFIXES = ("task.params.train", "rollout.n", "rollout.prompts_per_step")

@@ -16,7 +16,7 @@ from minrl.sweeps.planning.kept_code import KeptCode, find_kept_code
 from minrl.sweeps.planning.recorded_settings import apply_recorded_settings
 from minrl.sweeps.planning.submitted_sweep import plan_resumed_trials
 from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials, list_all_seeds
-from minrl.trainer.records.input_hashes import clear_code_caches
+from minrl.trainer.recording.input_hashes import clear_code_caches
 
 
 def expand_sweep(

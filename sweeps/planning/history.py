@@ -6,7 +6,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from minrl.config import TrialConfig
 from minrl.core.errors import ConfigError, DamagedError
+from minrl.records.directory import TrialIdentity, TrialRecord
+from minrl.records.hidden_edits import find_hidden_edits
+from minrl.records.plan import read_plan
 from minrl.sweeps.planning.ledger import list_trial_folders
 from minrl.sweeps.planning.plan_settings import (
     make_cell_key,
@@ -16,10 +20,6 @@ from minrl.sweeps.planning.plan_settings import (
     with_seeds,
 )
 from minrl.sweeps.planning.submissions import SubmissionRecord, read_submissions
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.hidden_edits import find_hidden_edits
-from minrl.trainer.records.plan import read_plan
 
 RETRAININGS_KEY = "retrainings"  # in plan.json: for each retraining, oldest first, the new id of each former one
 

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from rich.console import Console
 
+from minrl.config.preset_files import PRESETS_DIR, list_presets
 from minrl.core.durations import format_duration
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import default_runs_directory
@@ -28,10 +29,9 @@ from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, forecast_sweep_
 from minrl.sweeps.planning.main_settings import describe_main_settings
 from minrl.sweeps.planning.seed_budget import fit_seeds_to_budget
 from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials
-from minrl.trainer.config.preset_files import PRESETS_DIR, list_presets
 from minrl.trainer.custom_code.loading import forget_code_folder
 from minrl.trainer.data.prepare.required_datasets import list_required_datasets
-from minrl.trainer.records.input_hashes import clear_code_caches
+from minrl.trainer.recording.input_hashes import clear_code_caches
 
 SWEEP_WITH_PILOT = "paper_small"
 LONG_SWEEP_S = 7 * 24 * 3600  # from here on, the output names the cost of a seed

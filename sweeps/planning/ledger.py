@@ -14,12 +14,12 @@ from typing import Any, NamedTuple
 
 from minrl.core import keys, run_score
 from minrl.core.errors import ConfigError, DamagedError, did_you_mean
+from minrl.core.file_hashes import MIN_CACHED_AGE_NS
 from minrl.core.machine_check import MIN_FREE_BYTES, is_quota_used_up
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.run_score import Measure
 from minrl.core.values import format_axis_values
-from minrl.trainer.custom_code.file_hashes import MIN_CACHED_AGE_NS
-from minrl.trainer.records.directory import (
+from minrl.records.directory import (
     CODE_WARNINGS,
     CRASH_COUNT_KEY,
     EVALUATING_DIR,
@@ -30,18 +30,18 @@ from minrl.trainer.records.directory import (
     TrialRecord,
     TrialStatus,
 )
-from minrl.trainer.records.owner import read_current_phase, resolve_state
-from minrl.trainer.records.place import TrialPlace, read_trial_place
-from minrl.trainer.records.plan import find_plan_file, list_sweep_folders, read_plan
-from minrl.trainer.records.reevaluation import (
+from minrl.records.owner import read_current_phase, resolve_state
+from minrl.records.place import TrialPlace, read_trial_place
+from minrl.records.plan import find_plan_file, list_sweep_folders, read_plan
+from minrl.records.reevaluation import (
     FINAL_EVAL_FILE,
     list_missing_evaluations,
     read_final_eval_settings,
     read_final_metrics,
 )
-from minrl.trainer.records.repair import find_record_damage, read_status_despite_loss
-from minrl.trainer.records.resuming import has_more_steps, why_results_outdated
-from minrl.trainer.records.stop_request import read_stop_request
+from minrl.records.repair import find_record_damage, read_status_despite_loss
+from minrl.records.stop_request import read_stop_request
+from minrl.trainer.recording.resuming import has_more_steps, why_results_outdated
 from minrl.trainer.trial.display.no_signal import read_no_signal_warnings
 from minrl.trainer.trial.display.progress import extract_held_out_curve
 
@@ -76,7 +76,7 @@ class TrialRow:
 
     metrics: the newest values, and those of the final evaluation.
     started_at, updated_at: seconds since the epoch.
-    is_outdated: whether the current trainer may compute other results (`trainer.records.upgrade`); None if not started.
+    is_outdated: whether the current trainer may compute other results (`records.upgrade`); None if not started.
     phase: the current activity of a running trial within a step.
     crash_count: how often the trial's process has died and another one has resumed it.
     ended_at: the last step of a trial that was done, if the sweep now has more steps.

@@ -5,13 +5,13 @@ Those that the sweep does not set are shown as comments. As overrides, they woul
 
 from collections.abc import Sequence
 
+from minrl.config import TrialConfig
+from minrl.config.compose import flatten_config, override_key
 from minrl.core.values import format_scalar
 from minrl.sweeps.file.changes import DATA_KEY
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.file.writing import format_inactive_override
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import flatten_config, override_key
 
 MODEL_KEY = "model.path"
 MAIN_SETTINGS = {

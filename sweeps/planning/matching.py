@@ -9,24 +9,24 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from minrl.config import needs_base_training
+from minrl.config.compose import config_to_dict
+from minrl.config.reward_choice import has_replaced_rewards
 from minrl.core.errors import ConfigError
+from minrl.core.file_hashes import hash_json
 from minrl.core.seeds import format_seed_ranges
+from minrl.records.directory import TrialRecord, TrialStatus
+from minrl.records.earlier_ends import find_earlier_end
+from minrl.records.repair import read_status_despite_loss
+from minrl.records.stop_request import read_stop_request
 from minrl.sweeps.planning.code import use_kept_code
 from minrl.sweeps.planning.history import StoredTrial
 from minrl.sweeps.planning.sameness import TrialComparer, read_stored_recipe
 from minrl.sweeps.planning.trials import PlannedTrial, with_id
-from minrl.trainer.config import needs_base_training
-from minrl.trainer.config.compose import config_to_dict
-from minrl.trainer.config.reward_choice import has_replaced_rewards
-from minrl.trainer.records.base_model import find_recorded_base_id
-from minrl.trainer.records.content_hashes import hash_json
-from minrl.trainer.records.data_versions import has_trained_on_lookalikes
-from minrl.trainer.records.directory import TrialRecord, TrialStatus
-from minrl.trainer.records.earlier_ends import find_earlier_end
-from minrl.trainer.records.recipes import hash_recipe, list_hidden_edits, sketch_settings
-from minrl.trainer.records.repair import read_status_despite_loss
-from minrl.trainer.records.resuming import has_more_steps, why_results_outdated
-from minrl.trainer.records.stop_request import read_stop_request
+from minrl.trainer.recording.base_model import find_recorded_base_id
+from minrl.trainer.recording.data_versions import has_trained_on_lookalikes
+from minrl.trainer.recording.recipes import hash_recipe, list_hidden_edits, sketch_settings
+from minrl.trainer.recording.resuming import has_more_steps, why_results_outdated
 
 
 def find_same_trials(

@@ -13,6 +13,7 @@ from minrl.core.masking import mask_secrets
 from minrl.core.seeds import format_seed_ranges
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import format_scalar, join_truncated, pluralize
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.planning.edits import ACCEPT_EDIT, EditReview, list_changed_data
 from minrl.sweeps.planning.history import read_stored_trial
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_trial_rows
@@ -21,8 +22,7 @@ from minrl.sweeps.planning.sameness import read_stored_recipe
 from minrl.sweeps.planning.submissions import hash_code, read_submissions
 from minrl.sweeps.planning.trials import PlannedTrial, read_plan
 from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.recipes import TRUNK_SEPARATOR, diff_settings
+from minrl.trainer.recording.recipes import TRUNK_SEPARATOR, diff_settings
 
 MAX_LISTED = 4  # variants, settings or files in one line
 KEEP_CODE_HINT = (

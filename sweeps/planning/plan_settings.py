@@ -5,10 +5,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from minrl.config import TrialConfig
+from minrl.config.compose import config_from_dict, config_to_dict
 from minrl.sweeps.planning.submissions import SubmissionRecord
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import config_from_dict, config_to_dict
 
 SETTINGS_KEY = "settings"
 

@@ -10,17 +10,17 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from minrl.config import TrialConfig
+from minrl.config.compose import check_override_key, compose, override_key
+from minrl.config.reward_choice import has_replaced_rewards
+from minrl.config.schema import default_settings
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.history import SweepHistory, read_stored_trial
 from minrl.sweeps.planning.plan_settings import make_cell_key, read_planned_configs, with_seeds
 from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials, with_recipe
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import check_override_key, compose, override_key
-from minrl.trainer.config.reward_choice import has_replaced_rewards
-from minrl.trainer.config.schema import default_settings
-from minrl.trainer.records.recipes import build_recipe
-from minrl.trainer.records.recorded_defaults import ChangedDefault, find_changed_defaults, keep_recorded_defaults
+from minrl.trainer.recording.recipes import build_recipe
+from minrl.trainer.recording.recorded_defaults import ChangedDefault, find_changed_defaults, keep_recorded_defaults
 
 
 class RecordedCell(NamedTuple):

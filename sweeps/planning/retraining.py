@@ -9,12 +9,12 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from minrl.core.file_hashes import hash_json
+from minrl.records.plan import get_sweep_id
 from minrl.sweeps.planning.history import RETRAININGS_KEY, StoredTrial, SweepHistory
 from minrl.sweeps.planning.ledger import TrialRow
 from minrl.sweeps.planning.sameness import read_stored_recipe
 from minrl.sweeps.planning.trials import PlannedTrial, Replacement, with_id
-from minrl.trainer.records.content_hashes import hash_json
-from minrl.trainer.records.plan import get_sweep_id
 
 RETRAIN = "--retrain"
 

@@ -11,26 +11,26 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from minrl.config import TrialConfig
+from minrl.config.schema import custom_function_names
 from minrl.core.code_copy import CodeCopy, read_source
 from minrl.core.errors import ConfigError
 from minrl.core.masking import mask_secrets
 from minrl.core.values import format_scalar
+from minrl.records.file_changes import FileChanges, read_watched_files
+from minrl.records.origin import read_origin
 from minrl.sweeps.planning.code import list_copied_files, use_kept_code
 from minrl.sweeps.planning.command_files import LABEL_INPUT, describe_label, list_changed_inputs, read_command_inputs
 from minrl.sweeps.planning.edits import ProjectEdits
 from minrl.sweeps.planning.history import StoredTrial
 from minrl.sweeps.planning.submissions import load_code
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.schema import custom_function_names
 from minrl.trainer.custom_code.loading import list_reward_and_tool_names
 from minrl.trainer.custom_code.task_loading import modules_named_in_task_params
 from minrl.trainer.custom_code.trial_hashes import list_tool_docstrings
 from minrl.trainer.custom_code.unused_functions import differs_only_in_unused_functions, list_names_in_settings
-from minrl.trainer.records.file_changes import FileChanges, read_watched_files
-from minrl.trainer.records.input_hashes import MODULE_PREFIX, TOOLS_INPUT, is_output
-from minrl.trainer.records.origin import read_origin
-from minrl.trainer.records.recipes import Recipe, diff_inputs, diff_settings, read_recipe
+from minrl.trainer.recording.input_hashes import MODULE_PREFIX, TOOLS_INPUT, is_output
+from minrl.trainer.recording.recipes import Recipe, diff_inputs, diff_settings, read_recipe
 
 
 class TrialComparer:

@@ -6,18 +6,18 @@ Evaluations inherit the temperature and the limits of training. If these differ,
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from minrl.core.errors import ConfigError
-from minrl.core.values import format_scalar
-from minrl.sweeps.file.spec import SweepSpec
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import flatten_config, flatten_override, flatten_preset, override_key
-from minrl.trainer.config.measurement import (
+from minrl.config import TrialConfig
+from minrl.config.compose import flatten_config, flatten_override, flatten_preset, override_key
+from minrl.config.measurement import (
     LENGTH_LIMIT,
     TEMPERATURE,
     TURN_LIMIT,
     SamplingParameter,
     effective_sampling_values,
 )
+from minrl.core.errors import ConfigError
+from minrl.core.values import format_scalar
+from minrl.sweeps.file.spec import SweepSpec
 
 _TRAINING_TEMPERATURE = "rollout.temperature"
 

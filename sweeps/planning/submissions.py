@@ -25,13 +25,13 @@ from minrl.core.files import (
     write_checksummed_json,
 )
 from minrl.core.gitignore import ignore_in_git_if_new
-from minrl.trainer.records.copy_rules import OWNER_ONLY, choose_copy_modes, write_copy
-from minrl.trainer.records.plan import SUBMISSION_KEY as SUBMISSION_KEY
-from minrl.trainer.records.plan import SUBMISSIONS_DIR, find_plan_file, parse_submission_number
-from minrl.trainer.records.plan import list_submission_files as list_submission_files
-from minrl.trainer.records.project_files import find_project_root
-from minrl.trainer.records.source import TrialSource
-from minrl.trainer.records.upgrade import upgrade_submission
+from minrl.records.copy_rules import OWNER_ONLY, choose_copy_modes, write_copy
+from minrl.records.plan import SUBMISSION_KEY as SUBMISSION_KEY
+from minrl.records.plan import SUBMISSIONS_DIR, find_plan_file, parse_submission_number
+from minrl.records.plan import list_submission_files as list_submission_files
+from minrl.records.source import TrialSource
+from minrl.records.upgrade import upgrade_submission
+from minrl.trainer.recording.project_files import find_project_root
 
 log = logging.getLogger(__name__)
 

@@ -8,10 +8,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from minrl.config.trunks import ForkPlan, list_trunks_recursively
 from minrl.core.code_copy import CodeCopy, differs_from_file, read_from_copy
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.keys import EVALUATIONS
 from minrl.core.seeds import parse_seeds
+from minrl.records.directory import TrialIdentity
 from minrl.sweeps.file.changes import ALL_TRIALS, NO_CHANGES, SweepChanges, TrialSelection, select_variants
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, list_built_in_files, load_spec
 from minrl.sweeps.file.values import parse_tuning_record
@@ -28,14 +30,12 @@ from minrl.sweeps.planning.submissions import (
     read_submission,
 )
 from minrl.sweeps.planning.trials import PlannedTrial, read_plan
-from minrl.trainer.config.trunks import ForkPlan, list_trunks_recursively
 from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.custom_code.permission import (
     ALLOW_CODE_OPTION,
     check_algorithm_code_allowed,
     check_task_code_allowed,
 )
-from minrl.trainer.records.directory import TrialIdentity
 
 SCHEDULING_KEY = "scheduling"  # in plan.json
 _SCHEDULING_FIELDS = ("budget_s", "grace_s", "retries", "priority", "resources")

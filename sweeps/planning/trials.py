@@ -13,12 +13,23 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
+from minrl.config import ProgramConfig, TaskConfig, TrialConfig, needs_base_training
+from minrl.config.compose import compose, compose_for_seeds, flatten_config
+from minrl.config.preset_files import precompose_algorithms
+from minrl.config.run_names import RunDescription, format_run_descriptions
+from minrl.config.schema import START_FROM_KEY, TRUNKS_KEY, find_trunk_references
+from minrl.config.trunks import NO_FORKS, ForkPlan, embed_trunk_configs, is_inherited_from_trunk
+from minrl.config.unused_settings import find_unused_axes, reject_unused_overrides, warn_unused_in_all
 from minrl.core.code_copy import CodeCopy, read_from_copy
 from minrl.core.errors import ConfigError, MissingError, did_you_mean
 from minrl.core.files import RUNS_FORMAT_VERSION
 from minrl.core.keys import EVALUATIONS
 from minrl.core.masking import MASK, find_secrets, is_masked, mask_secrets
 from minrl.core.values import format_scalar
+from minrl.records.directory import TrialIdentity
+from minrl.records.plan import PLAN_FILE as PLAN_FILE
+from minrl.records.plan import read_plan as read_plan
+from minrl.records.plan import write_plan as write_plan
 from minrl.sweeps.file.command import format_command_setting
 from minrl.sweeps.file.overrides import format_override as format_override
 from minrl.sweeps.file.spec import Scalar, SweepSpec
@@ -31,21 +42,10 @@ from minrl.sweeps.planning.shared_evaluation import (
     with_evaluation_temperature,
 )
 from minrl.sweeps.planning.variant_conflicts import check_axes_keep_own_settings, check_presets_kept
-from minrl.trainer.config import ProgramConfig, TaskConfig, TrialConfig, needs_base_training
-from minrl.trainer.config.compose import compose, compose_for_seeds, flatten_config
-from minrl.trainer.config.preset_files import precompose_algorithms
-from minrl.trainer.config.run_names import RunDescription, format_run_descriptions
-from minrl.trainer.config.schema import START_FROM_KEY, TRUNKS_KEY, find_trunk_references
-from minrl.trainer.config.trunks import NO_FORKS, ForkPlan, embed_trunk_configs, is_inherited_from_trunk
-from minrl.trainer.config.unused_settings import find_unused_axes, reject_unused_overrides, warn_unused_in_all
 from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
 from minrl.trainer.evaluation.named import NamedEvaluation
-from minrl.trainer.records.directory import TrialIdentity
-from minrl.trainer.records.plan import PLAN_FILE as PLAN_FILE
-from minrl.trainer.records.plan import read_plan as read_plan
-from minrl.trainer.records.plan import write_plan as write_plan
-from minrl.trainer.records.recipes import Recipe, SettingRules, build_recipe
-from minrl.trainer.records.trial_ids import base_model_hash, name_trial
+from minrl.trainer.recording.recipes import Recipe, SettingRules, build_recipe
+from minrl.trainer.recording.trial_ids import base_model_hash, name_trial
 from minrl.trainer.trial.preflight import describe_planned_run, make_preflight_checks
 
 

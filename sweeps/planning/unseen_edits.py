@@ -5,9 +5,9 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 
-from minrl.trainer.records.origin import ABSENT, Origin
-from minrl.trainer.records.origin_differences import StaleCache
-from minrl.trainer.records.project_files import is_script, locate_project_file
+from minrl.records.origin import ABSENT, Origin
+from minrl.records.origin_differences import StaleCache
+from minrl.trainer.recording.project_files import is_script, locate_project_file
 
 
 def list_new_shards(origin: Origin, root: Path) -> Iterator[str]:

@@ -9,21 +9,21 @@ from dataclasses import dataclass
 from functools import cache
 from typing import Any
 
-from minrl.core.errors import ConfigError
-from minrl.core.masking import mask_secrets
-from minrl.core.values import format_scalar
-from minrl.sweeps.file.overrides import format_override, format_override_value
-from minrl.sweeps.file.spec import Scalar, SweepSpec
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import (
+from minrl.config import TrialConfig
+from minrl.config.compose import (
     flatten_override,
     flatten_preset,
     is_free_form,
     list_preset_choices,
     override_key,
 )
-from minrl.trainer.config.preset_files import PRESET_GROUPS
-from minrl.trainer.config.reward_choice import needs_negative_rewards
+from minrl.config.preset_files import PRESET_GROUPS
+from minrl.config.reward_choice import needs_negative_rewards
+from minrl.core.errors import ConfigError
+from minrl.core.masking import mask_secrets
+from minrl.core.values import format_scalar
+from minrl.sweeps.file.overrides import format_override, format_override_value
+from minrl.sweeps.file.spec import Scalar, SweepSpec
 
 # If any preset of a sweep changes one key of a row, the row also defines the other presets: Reinforce has no baseline,
 # and Dr. GRPO has no normalization, although these are the defaults.

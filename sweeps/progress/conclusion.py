@@ -11,11 +11,16 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 from rich.text import Text
 
+from minrl.config.run_names import append_final_problem_count
 from minrl.core import keys
 from minrl.core.commands import format_cli_command
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated
+from minrl.records.directory import LifecycleState, TrialRecord
+from minrl.records.origin import read_origin
+from minrl.records.origin_differences import TrialOrigin, find_origin_differences, read_accepted_edits
+from minrl.records.plan import read_plan
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.progress.sweep_result import build_sweep_summary_table
 from minrl.sweeps.progress.table import (
@@ -25,11 +30,6 @@ from minrl.sweeps.progress.table import (
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import list_job_scripts, read_stop_time
 from minrl.sweeps.storage.stopping import StopRequest
-from minrl.trainer.config.run_names import append_final_problem_count
-from minrl.trainer.records.directory import LifecycleState, TrialRecord
-from minrl.trainer.records.origin import read_origin
-from minrl.trainer.records.origin_differences import TrialOrigin, find_origin_differences, read_accepted_edits
-from minrl.trainer.records.plan import read_plan
 
 if TYPE_CHECKING:
     from minrl.analysis.compare.brief import Brief

@@ -10,10 +10,10 @@ from pathlib import Path
 from minrl.core.addresses import default_tracking_uri, parse_sqlite_path, redact_credentials
 from minrl.core.encodings import fix_surrogates
 from minrl.core.errors import ConfigError, DamagedError
+from minrl.records.directory import MIRROR_FILE
 from minrl.sweeps.planning.ledger import TrialRow, list_sweep_names, read_trial_rows
 from minrl.sweeps.planning.submissions import read_submissions
 from minrl.sweeps.planning.trials import read_plan
-from minrl.trainer.records.directory import MIRROR_FILE
 
 NOTES_FILE = "notes.md"  # one line per note; users may edit this file
 
@@ -111,8 +111,8 @@ def send_notes_to_mlflow(folder: Path, tracking_uri: str | None) -> None:
     elif file is None or file.is_file():
         # Only here, because `minrl status` does not need them.
         from minrl.core.addresses import format_store_error
-        from minrl.trainer.records.tracking.parent import send_sweep_notes
-        from minrl.trainer.records.tracking.store import store_error_types
+        from minrl.records.tracking.parent import send_sweep_notes
+        from minrl.records.tracking.store import store_error_types
 
         try:
             if send_sweep_notes(uri, folder, read_notes(folder)):

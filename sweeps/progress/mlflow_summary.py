@@ -13,6 +13,9 @@ from typing import TYPE_CHECKING, Any
 
 from minrl.core import keys
 from minrl.core.text_table import Cell, StyledText, TextTable
+from minrl.records.directory import TrialIdentity
+from minrl.records.tracking.annotations import compute_checksum, escape_markup, format_code_block
+from minrl.records.tracking.parent import SweepRunSummary
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.planning.plan_settings import read_planned_configs
 from minrl.sweeps.planning.trials import PlannedTrial, find_differing_settings
@@ -20,9 +23,6 @@ from minrl.sweeps.progress.history import read_notes
 from minrl.sweeps.progress.sweep_result import build_means_table, describe_grid_cells, describe_runs
 from minrl.sweeps.progress.table import format_settings_by_variant, format_state_counts
 from minrl.sweeps.progress.variant_scores import choose_sweep_measure
-from minrl.trainer.records.directory import TrialIdentity
-from minrl.trainer.records.tracking.annotations import compute_checksum, escape_markup, format_code_block
-from minrl.trainer.records.tracking.parent import SweepRunSummary
 
 if TYPE_CHECKING:
     from minrl.analysis.compare.brief import Brief

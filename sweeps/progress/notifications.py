@@ -10,15 +10,15 @@ from collections.abc import Sequence
 from contextlib import suppress
 from http.client import HTTPException
 
+from minrl.config import TrialConfig
+from minrl.config.compose import config_to_dict
 from minrl.core.addresses import redact_credentials
 from minrl.core.escapes import escape_chat_message
 from minrl.core.masking import find_secrets, mask_secrets
 from minrl.core.nonfatal import warn_on_error
+from minrl.records.directory import TrialIdentity
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.table import format_state_counts
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import config_to_dict
-from minrl.trainer.records.directory import TrialIdentity
 
 NOTIFY_TIMEOUT_S = 10.0  # the sweep waits for this time at most
 MAX_LISTED_FAILURES = 3  # failures that are named

@@ -8,11 +8,11 @@ from pathlib import Path
 from minrl.core.commands import format_cli_command
 from minrl.core.errors import DamagedError
 from minrl.core.terminal import escape_unprintable
+from minrl.records.plan import read_plan
 from minrl.sweeps.file.spec import list_built_in_sweeps
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_ledger
 from minrl.sweeps.planning.submissions import SUBMISSION_KEY, get_submission_file, read_submission
 from minrl.sweeps.storage.slurm_jobs import list_job_scripts
-from minrl.trainer.records.plan import read_plan
 
 
 def describe_how_to_resume(sweep_dir: Path, storage: str | None = None, rows: Sequence[TrialRow] = ()) -> list[str]:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from rich.console import Group
 from rich.text import Text
 
+from minrl.config.base_evaluation import NO_BASE_EVALUATION
 from minrl.core.errors import ConfigError, MachineError
 from minrl.core.guessed_verdicts import MEAN_SCORE_NOTE
 from minrl.core.text_table import TextTable
@@ -21,7 +22,6 @@ from minrl.sweeps.planning.ledger import TrialRow
 from minrl.sweeps.progress.matrix import format_two_line_heading
 from minrl.sweeps.progress.table import describe_trials_not_done
 from minrl.sweeps.progress.variant_scores import choose_sweep_measure, list_score_notes, measure_variant_scores
-from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
 
 if TYPE_CHECKING:
     from minrl.analysis.compare.brief import Brief

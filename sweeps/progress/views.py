@@ -18,6 +18,7 @@ from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json, write_checksummed_json
 from minrl.core.nonfatal import open_display, warn_on_error
 from minrl.core.run_score import CURVE_NAME, choose_measure
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.planning.estimate.duration import estimate_seconds_left
 from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.progress.matrix import (
@@ -33,7 +34,6 @@ from minrl.sweeps.progress.table import (
     format_trial_warnings,
 )
 from minrl.sweeps.progress.variant_scores import list_summary_metrics, measure_named_scores
-from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY
 
 SUMMARY_EVERY_S = 30.0

@@ -19,9 +19,9 @@ from ray import tune
 from ray.util import get_current_placement_group, get_node_ip_address
 from ray.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
-from minrl.trainer.config import ResourcesConfig, TrialConfig
+from minrl.config import ResourcesConfig, TrialConfig
+from minrl.records.log import redirect_output_to_log
 from minrl.trainer.custom_code.loading import move_cwd_last_in_sys_path
-from minrl.trainer.records.log import redirect_output_to_log
 
 if TYPE_CHECKING:  # the driver of a sweep uses `make_placement_group` and needs no torch
     from minrl.trainer.engines.distributed.launch import RankConfig

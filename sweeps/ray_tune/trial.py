@@ -8,12 +8,12 @@ import ray
 from ray.tune import Trainable
 
 from minrl.core.gpus import read_visible_gpus
+from minrl.records.place import make_local_place
 from minrl.sweeps.ray_tune.clusters.parking import must_park
 from minrl.sweeps.ray_tune.ranks import RayLauncher
 from minrl.sweeps.running.job import TrialJob, TrialRunner
 from minrl.sweeps.running.set_aside import list_slots
 from minrl.trainer.custom_code.loading import move_cwd_last_in_sys_path
-from minrl.trainer.records.place import make_local_place
 
 # Keys of results. Tune flattens and logs them, so a place is a list.
 STEPPED_KEY = "stepped"  # once, after the first step of this attempt

@@ -21,13 +21,13 @@ from ray.exceptions import OutOfMemoryError, RayActorError
 from ray.tune import Callback, Stopper
 from ray.tune.search import Searcher
 
+from minrl.records.place import TrialPlace
 from minrl.sweeps.ray_tune.clusters.parking import has_room_elsewhere
 from minrl.sweeps.ray_tune.connection import connect_to_ray, watch_process_starts
 from minrl.sweeps.ray_tune.ranks import make_placement_group
 from minrl.sweeps.ray_tune.scheduling import JobSchedule
 from minrl.sweeps.ray_tune.trial import PARKED_KEY, PLACE_KEY, SLOTS_KEY, STEPPED_KEY, SweepTrainable
 from minrl.sweeps.running.job import ERROR_KEY, REQUEUE_KEY, TrialJob
-from minrl.trainer.records.place import TrialPlace
 
 
 def run_jobs(schedule: JobSchedule, on_tick: Callable[[], None]) -> None:

@@ -13,11 +13,11 @@ from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.locks import acquire_file_lock, find_local_lock_option
 from minrl.core.repeater import PeriodicThread
-from minrl.trainer.records.directory import LifecycleState, TrialRecord
-from minrl.trainer.records.repair import find_record_damage
-from minrl.trainer.records.tracking.contents import RunEnd, read_final_status
-from minrl.trainer.records.tracking.mirror import MlflowMirror
-from minrl.trainer.records.tracking.store import MlflowTarget
+from minrl.records.directory import LifecycleState, TrialRecord
+from minrl.records.repair import find_record_damage
+from minrl.records.tracking.contents import RunEnd, read_final_status
+from minrl.records.tracking.mirror import MlflowMirror
+from minrl.records.tracking.store import MlflowTarget
 
 MIRROR_INTERVAL_S = 5.0
 

@@ -4,11 +4,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from minrl.records.directory import MIRROR_FILE
 from minrl.sweeps.planning.ledger import FINISHED_STATES
 from minrl.sweeps.running.central_mirror import mirror_trials_to_mlflow
 from minrl.sweeps.running.mlflow_run import finish_mlflow_sweep_run, send_ended_trials
 from minrl.sweeps.running.queue import JobQueue
-from minrl.trainer.records.directory import MIRROR_FILE
 
 
 @contextmanager

@@ -13,34 +13,34 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from minrl.config import ResourcesConfig, TrialConfig, needs_base_training
+from minrl.config.choices import EngineBackend, GeneratorBackend
+from minrl.config.trunks import NO_FORKS, ForkPlan, list_trunks_recursively
 from minrl.core.code_copy import CodeCopy, read_from_copy
 from minrl.core.errors import DamagedError, MachineError, NewProcessError, RankDiedError, ServiceError
 from minrl.core.garbage import freeze_imports
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.private_hash import use_mask_key
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.log import LOG_FILE, redirect_output_to_log
+from minrl.records.place import TrialPlace, write_trial_place
+from minrl.records.reevaluation import list_missing_evaluations
+from minrl.records.repair import read_status_despite_loss
+from minrl.records.source import TrialSource, write_trial_source
+from minrl.records.stop_request import read_stop_request
+from minrl.records.tracking.parent import sync_sweep_to_mlflow
+from minrl.records.tracking.store import MlflowTarget
 from minrl.sweeps.planning.code import get_project_folder, run_from_copy
 from minrl.sweeps.planning.submissions import choose_code_modes
 from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.storage.trial import SyncedTrialStorage, TrialStorage
-from minrl.trainer.config import ResourcesConfig, TrialConfig, needs_base_training
-from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
-from minrl.trainer.config.trunks import NO_FORKS, ForkPlan, list_trunks_recursively
 from minrl.trainer.custom_code.frozen_code import freeze_custom_code
 from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.custom_code.stop_signals import StopSignalInterrupt
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.evaluation.named import NamedEvaluation
-from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
-from minrl.trainer.records.input_hashes import MODULE_PREFIX, check_inputs_unchanged
-from minrl.trainer.records.log import LOG_FILE, redirect_output_to_log
-from minrl.trainer.records.place import TrialPlace, write_trial_place
-from minrl.trainer.records.reevaluation import list_missing_evaluations
-from minrl.trainer.records.repair import read_status_despite_loss
-from minrl.trainer.records.resuming import has_more_steps
-from minrl.trainer.records.source import TrialSource, write_trial_source
-from minrl.trainer.records.stop_request import read_stop_request
-from minrl.trainer.records.tracking.parent import sync_sweep_to_mlflow
-from minrl.trainer.records.tracking.store import MlflowTarget
+from minrl.trainer.recording.input_hashes import MODULE_PREFIX, check_inputs_unchanged
+from minrl.trainer.recording.resuming import has_more_steps
 from minrl.trainer.trial.gpus import RESERVED_VARIABLE, use_reserved_gpus
 
 if TYPE_CHECKING:  # it brings torch

@@ -13,12 +13,12 @@ from pathlib import Path
 
 from minrl.core.files import read_json
 from minrl.core.slurm import JobAttempt, SlurmError, list_queued_jobs
+from minrl.records.place import PLACE_FILE
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.running.locks import JOB_MARK, SWEEP_LOCK_FILE, list_runner_folders, read_lock_holder
 from minrl.sweeps.storage.presence import PROCESS_FILE
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import has_used_slurm
-from minrl.trainer.records.place import PLACE_FILE
 
 
 def correct_killed_trials(rows: Sequence[TrialRow]) -> list[TrialRow]:

@@ -17,13 +17,13 @@ from minrl.core.full_disk import skip_without_space
 from minrl.core.locks import hold_file_lock, is_locked, own_file
 from minrl.core.repeater import PeriodicThread
 from minrl.core.slurm import read_current_attempt
+from minrl.records.owner import HEARTBEAT_S, HEARTBEAT_TIMEOUT_S
 from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import SUBMIT_LOCK_FILE, WORKERS_DIR, SharedFolder
 from minrl.sweeps.storage.slurm_jobs import (
     has_queued_jobs,
 )
 from minrl.sweeps.storage.stopping import STOP_ALL, STOP_FILE, StopRequest, is_runner_ending, read_stop_lines
-from minrl.trainer.records.owner import HEARTBEAT_S, HEARTBEAT_TIMEOUT_S
 
 SWEEP_LOCK_FILE = ".lock"  # in the sweep's folder; contains the process that holds it
 DRIVER_MARK = "driver"  # in that file, unless the process repairs or evaluates trials

@@ -17,20 +17,20 @@ from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS, format_setting_value
 from minrl.core import keys
 from minrl.core.terminal import with_progress_bar
-from minrl.sweeps.progress.mlflow_summary import summarize_archived_sweep
-from minrl.trainer.records.tracking.annotations import escape_markup, format_run_link
-from minrl.trainer.records.tracking.contents import build_result_metrics
-from minrl.trainer.records.tracking.parent import log_sweep_summary
-from minrl.trainer.records.tracking.run_state import choose_run_status
-from minrl.trainer.records.tracking.sending import LoggedMetricValue, send_metric_values, send_missing_params
-from minrl.trainer.records.tracking.store import (
+from minrl.records.tracking.annotations import escape_markup, format_run_link
+from minrl.records.tracking.contents import build_result_metrics
+from minrl.records.tracking.parent import log_sweep_summary
+from minrl.records.tracking.run_state import choose_run_status
+from minrl.records.tracking.sending import LoggedMetricValue, send_metric_values, send_missing_params
+from minrl.records.tracking.store import (
     check_store_reachable,
     connect_to_mlflow,
     create_run_with_retry,
     get_or_create_experiment,
     search_runs_by_tags,
 )
-from minrl.trainer.records.tracking.view import SweepPage, save_sweep_view, select_shown_trials
+from minrl.records.tracking.view import SweepPage, save_sweep_view, select_shown_trials
+from minrl.sweeps.progress.mlflow_summary import summarize_archived_sweep
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient

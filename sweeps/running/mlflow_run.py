@@ -10,6 +10,15 @@ from typing import Any
 
 from minrl.core.errors import DamagedError
 from minrl.core.nonfatal import warn_on_error
+from minrl.records.directory import TrialRecord
+from minrl.records.plan import read_intact_plan
+from minrl.records.tracking.parent import (
+    clear_sweep_results,
+    ensure_sweep_run,
+    finish_sweep_run,
+    sync_sweep_to_mlflow,
+)
+from minrl.records.tracking.store import MlflowTarget
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, read_trial_rows
 from minrl.sweeps.planning.submissions import SUBMISSION_KEY, SubmissionRecord, get_submission_file, read_submission
 from minrl.sweeps.progress.conclusion import get_final_mlflow_state
@@ -19,15 +28,6 @@ from minrl.sweeps.progress.mlflow_summary import (
     build_mlflow_summary,
 )
 from minrl.sweeps.progress.sweep_result import describe_sweep
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.plan import read_intact_plan
-from minrl.trainer.records.tracking.parent import (
-    clear_sweep_results,
-    ensure_sweep_run,
-    finish_sweep_run,
-    sync_sweep_to_mlflow,
-)
-from minrl.trainer.records.tracking.store import MlflowTarget
 
 RESULT_PAGE, REPORT_PAGE = "result.html", "report.html"
 # Writes both pages of the sweep in the first folder to the second. It is passed in, because it needs `dashboards`.

@@ -9,6 +9,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from minrl.core.values import pluralize
+from minrl.records.origin import read_origin
+from minrl.records.origin_differences import read_accepted_edits
+from minrl.records.plan import read_plan
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.edits import EditReview, KeptTrial, ProjectEdits
@@ -30,9 +33,6 @@ from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.trial_reuse import find_reusable_trials
 from minrl.trainer.evaluation.named import NamedEvaluation
-from minrl.trainer.records.origin import read_origin
-from minrl.trainer.records.origin_differences import read_accepted_edits
-from minrl.trainer.records.plan import read_plan
 
 if TYPE_CHECKING:
     from minrl.sweeps.storage.archived_trials import ArchivedTrial

@@ -11,10 +11,20 @@ from pathlib import Path
 
 from rich.console import Console
 
+from minrl.config.external_trainer import list_command_placeholders
+from minrl.config.trunks import list_trunks_recursively
 from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import ConfigError, DamagedError, MachineError
 from minrl.core.slurm import read_current_attempt
 from minrl.core.values import pluralize
+from minrl.records.place import TrialPlace, make_local_place
+from minrl.records.plan import MASK_KEY_ENTRY
+from minrl.records.tracking.store import (
+    MlflowTarget,
+    UnreachableStoreError,
+    check_store_reachable,
+    explain_store_errors,
+)
 from minrl.sweeps.planning.estimate.needs import get_grid_cell_name
 from minrl.sweeps.planning.evaluations import list_evaluated_configs
 from minrl.sweeps.planning.ledger import FINISHED_STATES, CachedLedger, TrialRow, TrialState, read_trial_rows
@@ -40,17 +50,7 @@ from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import mark_gpus_filled, mark_job_ending
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.sweeps.storage.trial_reuse import copy_from_origin
-from minrl.trainer.config.external_trainer import list_command_placeholders
-from minrl.trainer.config.trunks import list_trunks_recursively
 from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
-from minrl.trainer.records.place import TrialPlace, make_local_place
-from minrl.trainer.records.plan import MASK_KEY_ENTRY
-from minrl.trainer.records.tracking.store import (
-    MlflowTarget,
-    UnreachableStoreError,
-    check_store_reachable,
-    explain_store_errors,
-)
 from minrl.trainer.trial.gpu_needs import make_share_estimate
 from minrl.trainer.trial.gpus import MachineGpus, count_reserved_gpus, release_gpus
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any
 
-from minrl.trainer.records.place import TrialPlace
+from minrl.records.place import TrialPlace
 
 FAILURES_TO_SET_ASIDE = 2  # a single one may have a passing cause, such as a download
 PROBE_INTERVAL_S = 600.0  # between trials on a slot that is set aside, while that is not confirmed

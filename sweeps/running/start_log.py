@@ -10,10 +10,10 @@ from typing import Any
 from minrl.core.errors import MachineError
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
+from minrl.records.place import TrialPlace
 from minrl.sweeps.running.set_aside import SetAsideSlot, StartEvent, StartHistory, StartOutcome
 from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.trainer.records.place import TrialPlace
 
 STARTS_DIR = ".starts"  # in the sweep's folder, with a folder for each runner
 STARTS_FILE = "starts.json"

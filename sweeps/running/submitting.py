@@ -19,6 +19,12 @@ from minrl.core.nonfatal import warn_on_error
 from minrl.core.private_hash import read_mask_key
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
+from minrl.records.copy_rules import choose_copy_modes
+from minrl.records.looks import build_looks_entry
+from minrl.records.plan import MASK_KEY_ENTRY, get_sweep_id
+from minrl.records.repository import read_repository_state
+from minrl.records.result_versions import RESULTS_VERSION
+from minrl.records.source import get_user_name
 from minrl.sweeps.planning.code import describe_private_files, hash_uncopied_inputs
 from minrl.sweeps.planning.estimate.gpu_sharing import choose_gpu_reservations
 from minrl.sweeps.planning.evaluations import build_evaluations_entry, describe_evaluations
@@ -68,12 +74,6 @@ from minrl.sweeps.storage.slurm_jobs import record_job_command
 from minrl.sweeps.storage.sync import StorageSync
 from minrl.sweeps.storage.trial_reuse import unlink_replaced_mirrors
 from minrl.trainer.custom_code.loading import get_code_search_folder
-from minrl.trainer.records.copy_rules import choose_copy_modes
-from minrl.trainer.records.looks import build_looks_entry
-from minrl.trainer.records.plan import MASK_KEY_ENTRY, get_sweep_id
-from minrl.trainer.records.repository import read_repository_state
-from minrl.trainer.records.result_versions import RESULTS_VERSION
-from minrl.trainer.records.source import get_user_name
 
 AUTHOR_VARIABLE = "MINRL_AUTHOR"  # `minrl submit` sends the result of `describe_author` to the cluster
 

@@ -5,6 +5,8 @@ from collections.abc import Iterator, Sequence
 
 from rich.console import Console
 
+from minrl.config import TrialConfig
+from minrl.config.accelerators import ACCELERATORS
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.host import available_cores
 from minrl.core.machine_check import MachineFinding, is_quota_used_up, raise_if_fatal
@@ -25,8 +27,6 @@ from minrl.sweeps.running.options import RunOptions
 from minrl.sweeps.running.planned_sweep import PlannedSweep
 from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.accelerators import ACCELERATORS
 from minrl.trainer.custom_code.task_loading import data_path_parameters
 from minrl.trainer.trial.forecast.memory_fit import AvailableGpus
 from minrl.trainer.trial.machine_needs import (

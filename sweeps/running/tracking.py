@@ -9,11 +9,11 @@ from rich.console import Console
 
 from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import ConfigError
+from minrl.records.tracking.store import MlflowTarget, UnreachableStoreError, prepare_mlflow_store
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.running.central_mirror import lock_sqlite_store
 from minrl.sweeps.running.mlflow_run import open_sweep_run
 from minrl.sweeps.running.options import RunOptions
-from minrl.trainer.records.tracking.store import MlflowTarget, UnreachableStoreError, prepare_mlflow_store
 
 
 def check_mlflow_store(options: RunOptions, console: Console) -> None:

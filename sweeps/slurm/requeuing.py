@@ -6,6 +6,7 @@ from pathlib import Path
 
 from minrl.core.files import read_json, write_json
 from minrl.core.slurm import JobAttempt
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.running.locks import lock_submissions
 from minrl.sweeps.slurm.roles import find_job_sweep
@@ -18,7 +19,6 @@ from minrl.sweeps.storage.slurm_jobs import (
     list_sweep_jobs,
     read_stop_time,
 )
-from minrl.trainer.records.directory import TrialRecord
 
 PROGRESS_DIR = f"{SLURM_DIR}/progress"  # in the sweep's folder, with a file for each job
 MAX_STALLED_ATTEMPTS = 3  # time limits in a row

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from rich.console import Console
 
+from minrl.config.accelerators import find_named_accelerator
 from minrl.core.errors import ConfigError
 from minrl.core.files import read_json, write_atomically, write_json
 from minrl.core.slurm import (
@@ -54,7 +55,6 @@ from minrl.sweeps.storage.slurm_jobs import (
     mark_job_ending,
 )
 from minrl.sweeps.storage.sync import LOGS_DIR
-from minrl.trainer.config.accelerators import find_named_accelerator
 from minrl.trainer.models.pretrained import download_hub_models
 
 # The options of sbatch that may name a type of GPU. The first that does counts.

@@ -19,12 +19,13 @@ from datasets import Dataset
 from transformers import TrainerCallback, TrainerControl, TrainerState, TrainingArguments
 from trl import GRPOConfig, GRPOTrainer
 
+from minrl.config import TrialConfig
+from minrl.config.device import pick_device
 from minrl.core import keys
+from minrl.core.rollout import Problem, Verdict
 from minrl.core.seeds import derive_seed
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.sweeps.planning.trials import expand_to_trials
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.device import pick_device
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.data.heldout_sample import select_fixed_sample, select_validation_problems
 from minrl.trainer.data.order import ProblemOrder
@@ -32,10 +33,9 @@ from minrl.trainer.evaluation.final import final_evaluation_seed
 from minrl.trainer.models.attention import get_compute_dtype
 from minrl.trainer.models.build import load_policy, load_tokenizer
 from minrl.trainer.models.prompts import render_prompts
-from minrl.trainer.records.content_hashes import weights_hash
+from minrl.trainer.recording.content_hashes import weights_hash
 from minrl.trainer.rewards.accuracy import compute_accuracy_metrics
 from minrl.trainer.rewards.grading import grade_rollouts
-from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
 from minrl.trainer.sampling.native_sampler import NativeSampler
 from minrl.trainer.trial.base_models.ensure import ensure_base_model

@@ -24,7 +24,7 @@ from minrl.sweeps.file.writing import format_sweep_content
 from minrl.sweeps.planning.evaluations import read_planned_evaluations
 from minrl.sweeps.planning.plan_settings import SETTINGS_KEY, read_cell_settings
 from minrl.trainer.custom_code.permission import ALLOW_CODE_OPTION
-from minrl.trainer.records.input_hashes import MODULE_PREFIX, TOOLS_INPUT
+from minrl.trainer.recording.input_hashes import MODULE_PREFIX, TOOLS_INPUT
 
 _FILE_KEYS = ("name", "scale", "overrides", "variants", "axes", "tuned", "seeds")
 

@@ -12,21 +12,21 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.frames import ORIGIN
 from minrl.analysis.runs.source import parse_archive_source
+from minrl.config import TrialConfig
+from minrl.config.compose import flatten_config
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import join_truncated, pluralize
+from minrl.records.hidden_edits import find_hidden_edits
+from minrl.records.origin import Origin
+from minrl.records.tracking.sending import MAX_PARAM_LENGTH
+from minrl.records.upgrade import find_outdated_reason
 from minrl.sweeps.planning.command_files import describe_label
 from minrl.sweeps.planning.edits import has_present_inputs
 from minrl.sweeps.planning.plan_settings import read_planned_configs, read_planned_inputs, with_seeds
 from minrl.sweeps.planning.sameness import list_reuse_obstacles
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import flatten_config
-from minrl.trainer.records.hidden_edits import find_hidden_edits
-from minrl.trainer.records.origin import Origin
-from minrl.trainer.records.recipes import Recipe
-from minrl.trainer.records.tracking.sending import MAX_PARAM_LENGTH
-from minrl.trainer.records.upgrade import find_outdated_reason
+from minrl.trainer.recording.recipes import Recipe
 
 
 @dataclass(frozen=True)

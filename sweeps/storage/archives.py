@@ -21,15 +21,11 @@ from minrl.analysis.runs.frames import SYSTEM_TEXT
 from minrl.analysis.runs.samples import AVERAGED_FOLDER, FINAL_FOLDER, RESPONSE_FOLDERS, SOLVED_FOLDER
 from minrl.core import keys
 from minrl.core.files import RUNS_FORMAT_VERSION
-from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.sweeps.storage.archived_trials import ArchivedTrial
-from minrl.sweeps.storage.trial_reuse import STAGING_PREFIX
-from minrl.trainer.evaluation.size import EvaluationSize
-from minrl.trainer.records.checksums import write_checksums
-from minrl.trainer.records.content_hashes import command_fingerprint
-from minrl.trainer.records.directory import (
+from minrl.records.checksums import write_checksums
+from minrl.records.directory import (
     BASE_WEIGHTS_KEY,
     HELDOUT_COUNT_KEY,
+    INPUTS_KEY,
     MODEL_HASH_KEY,
     PROGRAM_KEY,
     RESTORED_FROM_KEY,
@@ -38,9 +34,13 @@ from minrl.trainer.records.directory import (
     TrialRecord,
     TrialStatus,
 )
-from minrl.trainer.records.input_hashes import INPUTS_KEY
-from minrl.trainer.records.origin import write_origin
-from minrl.trainer.records.reevaluation import FINGERPRINT_KEY, write_final_metrics
+from minrl.records.origin import write_origin
+from minrl.records.reevaluation import FINGERPRINT_KEY, write_final_metrics
+from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.sweeps.storage.archived_trials import ArchivedTrial
+from minrl.sweeps.storage.trial_reuse import STAGING_PREFIX
+from minrl.trainer.evaluation.size import EvaluationSize
+from minrl.trainer.recording.content_hashes import command_fingerprint
 
 # Entries of environment.json. An archive has them once for each combination of `_CODE_AND_HARDWARE`.
 _MACHINE_KEYS = ("python", "versions", "platform", "cpu", "cores", "gpus")

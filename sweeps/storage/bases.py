@@ -11,6 +11,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import NamedTuple, Self
 
+from minrl.config import TrialConfig, is_pretrained
 from minrl.core.errors import ConfigError
 from minrl.core.garbage import freeze_imports
 from minrl.core.gpus import show_only_gpus
@@ -20,7 +21,6 @@ from minrl.core.signals import STOP_SIGNALS
 from minrl.core.values import pluralize
 from minrl.sweeps.planning.code import run_from_copy
 from minrl.sweeps.planning.trials import PlannedTrial, collect_base_model_configs
-from minrl.trainer.config import TrialConfig, is_pretrained
 from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.custom_code.stop_signals import StopSignalInterrupt, record_stop_signal
 

@@ -15,8 +15,8 @@ from minrl.core.files import write_json
 from minrl.core.locks import is_locked, own_file
 from minrl.core.repeater import PeriodicThread
 from minrl.core.slurm import read_current_attempt
+from minrl.records.owner import HEARTBEAT_S, HEARTBEAT_TIMEOUT_S
 from minrl.sweeps.storage.shared_folder import WORKERS_DIR, ObjectStorageFolder, SharedFolder
-from minrl.trainer.records.owner import HEARTBEAT_S, HEARTBEAT_TIMEOUT_S
 
 PROCESS_FILE = "process.json"  # its time is the worker's newest heartbeat
 LOCK_FILE = ".lock"  # next to it, on the worker's machine

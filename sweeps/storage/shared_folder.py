@@ -19,11 +19,11 @@ from minrl.core.errors import ConfigError, MachineError
 from minrl.core.files import read_bytes, read_json, write_json
 from minrl.core.full_disk import skip_without_space
 from minrl.core.repeater import PeriodicThread
+from minrl.records.plan import PLAN_FILE, SUBMISSIONS_DIR
 from minrl.sweeps.planning.ledger import RECORDS_ONLY_FILE, require_sweep
 from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder, get_object_mtime
 from minrl.sweeps.storage.stopping import STOP_FILE, add_stop_line
 from minrl.sweeps.storage.sync import LOCAL_ONLY_FOLDERS, SYNC_INTERVAL_S, is_record_file
-from minrl.trainer.records.plan import PLAN_FILE, SUBMISSIONS_DIR
 
 WORKERS_DIR = ".workers"  # has a folder for each worker
 SUBMIT_LOCK_FILE = ".submit.lock"  # is empty, unless `slurm_jobs.record_stop` has found the disk full

@@ -28,11 +28,11 @@ from minrl.core.slurm import (
 )
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated
+from minrl.records.plan import parse_submission_number
 from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
 from minrl.sweeps.planning.submissions import SUBMISSION_KEY, read_submissions
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.storage.shared_folder import SUBMIT_LOCK_FILE, SharedFolder
-from minrl.trainer.records.plan import parse_submission_number
 
 SLURM_DIR = ".slurm"  # in the sweep's folder
 SCRIPTS_DIR = f"{SLURM_DIR}/scripts"

@@ -8,11 +8,11 @@ from typing import Self
 
 from minrl.core.errors import MachineError
 from minrl.core.repeater import PeriodicThread
+from minrl.records.directory import POLICIES_DIR
+from minrl.records.stop_request import STOP_FILE as TRIAL_STOP_FILE
 from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder
 from minrl.sweeps.storage.stopping import CLOSED, STOP_FILE, read_stop_lines
 from minrl.sweeps.storage.trial import BASES_DIR, STOP_OBJECT, download_base_model, has_base_model, upload_base_model
-from minrl.trainer.records.directory import POLICIES_DIR
-from minrl.trainer.records.stop_request import STOP_FILE as TRIAL_STOP_FILE
 
 log = logging.getLogger(__name__)
 

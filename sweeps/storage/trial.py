@@ -12,12 +12,12 @@ from pathlib import Path
 
 from minrl.core.files import atomic_folder
 from minrl.core.processes import is_process_alive
+from minrl.records.log import LOG_FILE
+from minrl.records.owner import HEARTBEAT_S, wait_for_remote_owner
+from minrl.records.stop_request import STOP_FILE
 from minrl.sweeps.storage.bases import wait_for_base_model
 from minrl.sweeps.storage.objects import BackgroundUploader, ObjectStorage, SyncedFolder
 from minrl.sweeps.storage.stopping import STOP_ALL, read_stop_lines
-from minrl.trainer.records.log import LOG_FILE
-from minrl.trainer.records.owner import HEARTBEAT_S, wait_for_remote_owner
-from minrl.trainer.records.stop_request import STOP_FILE
 
 SCRATCH_VARIABLE = "MINRL_SCRATCH"  # sets a folder on a node's fast disk; by default the system's temporary folder
 BASES_DIR = ".bases"

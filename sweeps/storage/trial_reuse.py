@@ -10,6 +10,10 @@ from pathlib import Path
 
 from minrl.core.errors import DamagedError
 from minrl.core.files import link_or_copy
+from minrl.records.directory import MIRROR_FILE, TrialRecord
+from minrl.records.log import LOG_FILE
+from minrl.records.owner import HEARTBEAT_FILE
+from minrl.records.system_metrics import SYSTEM_FILE
 from minrl.sweeps.planning.ledger import (
     TrialRow,
     list_sweep_names,
@@ -18,12 +22,8 @@ from minrl.sweeps.planning.ledger import (
 )
 from minrl.sweeps.planning.trials import PlannedTrial, read_plan
 from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.trainer.records.base_model import find_recorded_base_id
-from minrl.trainer.records.directory import MIRROR_FILE, TrialRecord
-from minrl.trainer.records.log import LOG_FILE
-from minrl.trainer.records.owner import HEARTBEAT_FILE
-from minrl.trainer.records.recipes import list_hidden_edits, read_recipe
-from minrl.trainer.records.system_metrics import SYSTEM_FILE
+from minrl.trainer.recording.base_model import find_recorded_base_id
+from minrl.trainer.recording.recipes import list_hidden_edits, read_recipe
 
 STAGING_PREFIX = ".taking"
 

@@ -10,10 +10,10 @@ import pandas as pd
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.planned import PlannedRun, build_planned_runs
 from minrl.api.opening import open_study
+from minrl.config.compose import compose_for_seeds
+from minrl.config.preset_files import precompose_algorithms
 from minrl.core import keys
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
-from minrl.trainer.config.compose import compose_for_seeds
-from minrl.trainer.config.preset_files import precompose_algorithms
 
 LENDER_STEPS = 24
 # The variant of paper_asdiv.zip that lends its values to each preset. GRPO lends them to all others.

@@ -14,12 +14,12 @@ from typing import Any
 import pytest
 
 from minrl import open_study
+from minrl.analysis.imports.detection import detect as reading
+from minrl.analysis.imports.writing import resolve_import_target, write_imported_study
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.api.sources import derive_study_name
 from minrl.core.errors import ConfigError
-from minrl.extras.imports.detection import detect as reading
-from minrl.extras.imports.writing import resolve_import_target, write_imported_study
 from tests.analysis.conftest import Store
 from tests.conftest import Minrl
 
@@ -67,7 +67,7 @@ def noted(monkeypatch: pytest.MonkeyPatch) -> None:
         plan = {"imported": {**study.plan["imported"], "warnings": ["LASTING"]}}
         return reading.ImportResult(replace(study, plan=plan), ["HOW"], ["PASSING"])
 
-    monkeypatch.setattr("minrl.extras.imports.read_files.detect_study", with_notes)
+    monkeypatch.setattr("minrl.analysis.imports.read_files.detect_study", with_notes)
 
 
 @pytest.mark.parametrize("command", COMMANDS)
@@ -80,7 +80,7 @@ def test_all_sources_and_options_are_passed_to_one_import(
         calls.append((list(given), options, asking))
         raise ConfigError("recorded")
 
-    monkeypatch.setattr("minrl.extras.imports.read_files.detect_study", record)
+    monkeypatch.setattr("minrl.analysis.imports.read_files.detect_study", record)
     given = ["results", str(log(results.parent / "more.csv", {"a": 1})), "wandb:team/project"]
     assert minrl(command, *given, *COMMANDS[command], *OPTIONS.split()).returncode == 2
     options = ReadOptions("v", "s", "p", ("a", "b"), "t", 0, True, "e", "k")

@@ -3,8 +3,8 @@
 import pytest
 
 from minrl.api.base_models import list_evaluation_settings
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.preset_files import list_presets
+from minrl.config.compose import compose
+from minrl.config.preset_files import list_presets
 from minrl.trainer.evaluation.settings import build_evaluation_config
 
 

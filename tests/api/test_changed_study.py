@@ -8,20 +8,20 @@ from pathlib import Path
 import pytest
 
 from minrl import open_study
+from minrl.analysis.imports.detection.sources import _walk_files
 from minrl.analysis.runs.settings import select_studied_settings
+from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents.next_command import suggest_next_command
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.dashboards.documents.summary import summary
-from minrl.extras.imports.detection.sources import _walk_files
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
-from minrl.trainer.records.plan import write_plan
-from minrl.trainer.records.reevaluation import write_final_metrics
-from minrl.trainer.records.result_versions import RESULTS_VERSION
-from minrl.trainer.records.resuming import update_record_for_resume
-from minrl.trainer.records.stop_request import request_stop
+from minrl.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.plan import write_plan
+from minrl.records.reevaluation import write_final_metrics
+from minrl.records.result_versions import RESULTS_VERSION
+from minrl.records.stop_request import request_stop
+from minrl.trainer.recording.resuming import update_record_for_resume
 
 VARIANTS = ("grpo", "raftpp")
 SETTINGS = ("trainer.steps=8", "evaluation.every=2", "evaluation.final_k=8", "evaluation.final_problems=100")

@@ -9,10 +9,10 @@ import pytest
 from minrl.api.arguments import resolve_tracking_uri
 from minrl.api.settings import as_overrides
 from minrl.cli.options import parse_module_name
+from minrl.config.compose import compose
+from minrl.config.schema import uses_vllm_sleep
 from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import ConfigError, MachineError
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.schema import uses_vllm_sleep
 from minrl.trainer.data.files import read_data_file
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.memory import explain_out_of_memory

@@ -16,12 +16,12 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.run_score import ACCURACY
 from minrl.dashboards.mlflow_start import choose_group_colours, render_start_page
+from minrl.records.plan import read_intact_plan
+from minrl.records.tracking.annotations import escape_markup
+from minrl.records.tracking.contents import build_result_metrics
+from minrl.records.tracking.view import SweepPage
 from minrl.sweeps.running.mlflow_run import open_sweep_run
 from minrl.sweeps.running.repair.syncing import sync_to_mlflow
-from minrl.trainer.records.plan import read_intact_plan
-from minrl.trainer.records.tracking.annotations import escape_markup
-from minrl.trainer.records.tracking.contents import build_result_metrics
-from minrl.trainer.records.tracking.view import SweepPage
 from tests.written_sweep import write_sweep
 
 VARIANTS = {"grpo": ["algorithm=grpo"], "raft": ["algorithm=raft"]}

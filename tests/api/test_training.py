@@ -16,7 +16,7 @@ import minrl
 from minrl import ConfigError, MachineError, TrialError
 from minrl.api.child import call_in_child
 from minrl.api.settings import as_overrides
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
 
 QUICK = {
     **{"model.hidden_size": 16, "model.intermediate_size": 32, "model.num_layers": 1, "model.num_heads": 2},

@@ -4,9 +4,9 @@ from pathlib import Path
 
 from benchmarks.copies import write_copied_sweep
 from minrl.core import keys
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.sweeps.running.repair.doctor import find_file_faults
-from minrl.trainer.records.directory import TrialRecord
 
 
 def test_a_copied_sweep_is_finished_and_intact(tmp_path: Path) -> None:

@@ -21,8 +21,8 @@ from benchmarks.gpu.marked import list_gpu_test_files
 from benchmarks.gpu.rig import GRPO, TINY, build_benchmark_trainer, make_random_groups, make_single_mini_batch
 from benchmarks.gpu.sharing import TRIALS_PER_GPU, trial_gpu_resources
 from benchmarks.parts import PartOutcome, classify_part_outcome
+from minrl.config.accelerators import ACCELERATORS
 from minrl.core import keys
-from minrl.trainer.config.accelerators import ACCELERATORS
 from minrl.trainer.models.varlen_attention import VARLEN_ATTENTION
 from tests.flash_kernel_on_cpu import flash_kernel_on_cpu
 from tests.in_process import run_minrl

@@ -16,11 +16,11 @@ from benchmarks.peer.ours import compose_workload_config
 from benchmarks.peer.turns import BenchmarkWorker, SideError, run_alternating_rounds, start_workers
 from benchmarks.peer.work import Coin, StepWorkload, Stories, read_workload, suppress_eos_token
 from benchmarks.results import CPU_TIME, CsvResultWriter, read_measurements, select_values_by_round
-from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.choices import Architecture
-from minrl.trainer.config.compose import compose
+from minrl.config import ModelConfig
+from minrl.config.choices import Architecture
+from minrl.config.compose import compose
+from minrl.core.rollout import Verdict
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.rollout import Verdict
 from minrl.trainer.sampling.native_sampler import NativeSampler
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 

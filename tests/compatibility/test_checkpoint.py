@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from minrl.trainer.records.checkpoint import TrialProgress, load_latest_checkpoint
+from minrl.trainer.recording.checkpoint import TrialProgress, load_latest_checkpoint
 from tests.compatibility.conftest import HERE
 
 

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import TrialState
 from minrl.sweeps.running.submission import Submission, plan_sweep
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.resuming import why_results_outdated
+from minrl.trainer.recording.resuming import why_results_outdated
 
 
 @pytest.fixture(autouse=True)

@@ -6,8 +6,8 @@ import pytest
 
 from minrl import open_study
 from minrl.analysis.claims.claims_file import load_claims
+from minrl.config.compose import compose
 from minrl.dashboards.documents.session import DashboardSession
-from minrl.trainer.config.compose import compose
 from tests.compatibility.conftest import Stored
 
 CLAIMS = """

@@ -5,15 +5,15 @@ from dataclasses import replace
 
 import pytest
 
+from minrl.config.choices import Reward
 from minrl.core.errors import ConfigError
+from minrl.records.directory import TrialRecord
+from minrl.records.plan import read_plan, write_plan
 from minrl.sweeps.file.changes import ALL_TRIALS, TrialSelection
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import TrialState
 from minrl.sweeps.running.submission import Submission, plan_sweep
-from minrl.trainer.config.choices import Reward
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.plan import read_plan, write_plan
-from minrl.trainer.records.resuming import update_record_for_resume
+from minrl.trainer.recording.resuming import update_record_for_resume
 from tests.in_process import own_modules
 
 first_release = pytest.mark.parametrize("stored", ["6d0a0c2"], indirect=True)

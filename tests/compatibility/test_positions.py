@@ -6,9 +6,9 @@ from dataclasses import field, fields, is_dataclass, make_dataclass
 
 import pytest
 
+from minrl.core import rollout
 from minrl.core.positional import PickledByPosition
-from minrl.trainer import rollout
-from minrl.trainer.rollout import Graded, Group, Problem, Rollout
+from minrl.core.rollout import Graded, Group, Problem, Rollout
 
 EARLIER_LENGTHS = [(Problem, 9), (Problem, 11), (Problem, 14), (Rollout, 8), (Group, 4), (Group, 7), (Graded, 2)]
 

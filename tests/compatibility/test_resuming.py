@@ -8,10 +8,10 @@ import pytest
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.running.submission import Submission, plan_sweep
-from minrl.trainer.records.base_model import BASE_ID, base_model_metadata, find_recorded_base_id
-from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.recording.base_model import BASE_ID, base_model_metadata, find_recorded_base_id
 from minrl.trainer.trial.run import run_trial
 from tests.compatibility.conftest import Stored
 

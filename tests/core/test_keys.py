@@ -5,8 +5,8 @@ import random
 from mlflow.utils.validation import _validate_metric_name
 
 from minrl.core import keys
+from minrl.core.rollout import Group, Problem, Rollout, Verdict
 from minrl.trainer.evaluation.during_training import _compute_accuracy_metrics
-from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 ODD = [
     "a/b",

@@ -10,14 +10,14 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from minrl.analysis.imports.formats.settings import read_settings_file
+from minrl.config.compose import compose
 from minrl.core import limits
 from minrl.core.errors import ConfigError
 from minrl.core.limits import MAX_NESTING, MAX_OVERRIDE_NESTING, LimitError, iter_file_lines, parse_json
 from minrl.core.tables import open_table, read_table, sizes
 from minrl.core.values import parse_yaml
-from minrl.extras.imports.formats.settings import read_settings_file
 from minrl.sweeps.file.spec import load_spec
-from minrl.trainer.config.compose import compose
 
 
 @pytest.mark.parametrize("parse", [parse_json, lambda text: parse_json(text.encode()), parse_yaml])

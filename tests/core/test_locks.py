@@ -17,11 +17,11 @@ from minrl.core import locks
 from minrl.core.errors import ConfigError
 from minrl.core.locks import acquire_file_lock, find_local_lock_option, hold_file_lock, is_locked, own_file
 from minrl.core.processes import child_process
+from minrl.records.cached_folders import ensure_cached_folder
+from minrl.records.directory import TrialRecord
+from minrl.records.owner import is_owner_alive, lock_trial_dir
 from minrl.sweeps.running.central_mirror import lock_sqlite_store
 from minrl.sweeps.running.locks import SweepRunningError, lock_sweep, lock_sweep_shared, read_lock_holder
-from minrl.trainer.records.cached_folders import ensure_cached_folder
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.owner import is_owner_alive, lock_trial_dir
 
 
 @pytest.fixture(params=["flock", "noflock"])
@@ -80,8 +80,8 @@ OWNER = """
 import errno, fcntl, os, socket, sys, tempfile, time
 from pathlib import Path
 from minrl.sweeps.running.locks import lock_sweep
-from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
-from minrl.trainer.records.owner import lock_trial_dir
+from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.records.owner import lock_trial_dir
 
 folder, tempfile.tempdir, flock = Path(sys.argv[1]), sys.argv[2], fcntl.flock
 def of_lustre(file, operation):

@@ -5,10 +5,10 @@ import re
 
 import pytest
 
+from minrl.config.schema import default_settings
 from minrl.core.masking import drop_mask_hashes, find_secrets, is_masked, mask_certain_secrets, mask_secrets
 from minrl.core.private_hash import KEY_FILE, KEY_VARIABLE
 from minrl.core.secret_names import is_secret
-from minrl.trainer.config.schema import default_settings
 
 KEY = "inv3nted-Aq7Lm2Xr9Tb4"
 

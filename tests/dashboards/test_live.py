@@ -12,16 +12,16 @@ import pytest
 from minrl.core.addresses import default_tracking_uri
 from minrl.dashboards.documents import session
 from minrl.dashboards.documents.session import DashboardSession
+from minrl.records.directory import TrialRecord
+from minrl.records.owner import HEARTBEAT_FILE
+from minrl.records.result_versions import RESULTS_VERSION
+from minrl.records.tracking import background
+from minrl.records.tracking.parent import ensure_sweep_run
+from minrl.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
 from minrl.sweeps.progress.history import add_note
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.owner import HEARTBEAT_FILE
-from minrl.trainer.records.result_versions import RESULTS_VERSION
-from minrl.trainer.records.tracking import background
-from minrl.trainer.records.tracking.parent import ensure_sweep_run
-from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from minrl.trainer.trial.run import run_trial
 from tests.dashboards.browsing import opened, until
 from tests.sweeps.conftest import SECOND_LONG

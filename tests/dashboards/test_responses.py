@@ -16,8 +16,8 @@ from minrl.core.errors import ConfigError
 from minrl.dashboards.documents import build_document
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.dashboards.report import write_html_report
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.samples import GroupRow, write_groups
+from minrl.records.directory import TrialRecord
+from minrl.records.samples import GroupRow, write_groups
 from tests.dashboards.browsing import look_at, opened
 
 if TYPE_CHECKING:

@@ -23,16 +23,16 @@ from typer.testing import CliRunner
 from minrl.analysis.figures.style import assign_series_styles
 from minrl.api.dashboard import find_default_sweep
 from minrl.cli.ui import ui_command
+from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
 from minrl.dashboards.serving import listen_on_free_port
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.tracking.parent import sync_sweep_to_mlflow
+from minrl.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from minrl.sweeps.planning.trials import write_plan
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
-from minrl.trainer.records.tracking.parent import sync_sweep_to_mlflow
-from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
-from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from tests.dashboards.browsing import until
 from tests.ports import free_port
 from tests.sweeps.conftest import start_python

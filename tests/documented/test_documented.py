@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from minrl.trainer.config import metrics
-from minrl.trainer.config.preset_files import PRESET_GROUPS, list_presets
+from minrl.config import metrics
+from minrl.config.preset_files import PRESET_GROUPS, list_presets
 from tools.documented import commands, sessions, settings
 from tools.documented.__main__ import (
     DOCS,

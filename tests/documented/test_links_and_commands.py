@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from minrl.analysis.claims.claims_file import load_claims
+from minrl.config.compose import compose
 from minrl.core.errors import MissingError
 from minrl.sweeps.file.spec import load_spec
-from minrl.trainer.config.compose import compose
 from tools.documented import commands
 from tools.documented.__main__ import ROOT
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import torch
 from transformers import Qwen2Config, Qwen2ForCausalLM
 
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
 from minrl.trainer.models.build import build_character_tokenizer
 from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 from tests.small_model import TEMPLATE

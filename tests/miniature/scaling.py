@@ -94,8 +94,8 @@ MINRL_THRESHOLDS = (
     # With LoRA, each merged matrix is large enough to go through a file.
     Threshold("minrl.trainer.models.lora_files", "MIN_MAPPED_NUMEL", 2**20, 2**6),
     # The final evaluation takes several calls of the sampler. With vLLM, `RESPONSES_PER_RANK` sets their size.
-    Threshold("minrl.trainer.config.sampling", "MIN_PROBLEMS_PER_CALL", 128, 4),
-    Threshold("minrl.trainer.config.sampling", "RESPONSES_PER_RANK", 8192, 8),
+    Threshold("minrl.config.sampling", "MIN_PROBLEMS_PER_CALL", 128, 4),
+    Threshold("minrl.config.sampling", "RESPONSES_PER_RANK", 8192, 8),
 )
 # A rank samples 512 responses in a step and 8,192 in an evaluation, so most wait. A GPU runs 256 or more responses at
 # once. `tests.vllm_on_cpu` scales the prompt tokens that it processes at once, in all tests.

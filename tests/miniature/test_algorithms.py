@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 import torch
 
+from minrl.config import AlgorithmConfig
+from minrl.config.compose import compose
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.gae import add_gae_advantages
 from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.deepspeed_critic import DeepSpeedEngineWithCritic
 from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
 from minrl.trainer.engines.torch_engine import CriticTrainer, TorchEngine

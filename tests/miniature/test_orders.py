@@ -15,13 +15,13 @@ from typing import Any
 import pytest
 import torch
 
-from minrl.trainer.config import TrialConfig
+from minrl.config import TrialConfig
+from minrl.core.rollout import Scoring
 from minrl.trainer.engines.deepspeed_shard import DeepSpeedShard
 from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.lora import load_training_models, trainable_parameters
 from minrl.trainer.models.weight_files import read_meta_tensors, read_tensors
-from minrl.trainer.rollout import Scoring
 from tests.miniature.model import write_miniature_model
 from tests.trainer.engines.test_deepspeed import MAX_LENGTH, ROLLOUTS, checkpoint, config, deepspeed, minis, weights
 

@@ -12,13 +12,13 @@ import pytest
 import torch
 import yaml
 
+from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
+from minrl.records.directory import TrialRecord
+from minrl.records.tracking.store import connect_to_mlflow
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.trainer.config.compose import compose
 from minrl.trainer.models.weight_files import read_meta_tensors, read_tensors
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.tracking.store import connect_to_mlflow
 from minrl.trainer.trial.forecast.recomputation import fit_to_planned_gpu
 from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 from tests.command import Started

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from minrl.config.compose import compose
 from minrl.core import keys
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
+from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.trial.run import run_trial
 from tests.trainer.conftest import TINY
 from tests.trainer.forked_ranks import ForkedLauncher

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
 from tests.command import Started
 from tests.in_process import run_minrl
 from tests.miniature.scaling import build_python_path

@@ -7,10 +7,10 @@ from mlflow import MlflowClient
 
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
+from minrl.records.directory import TrialRecord
+from minrl.records.reevaluation import read_all_metric_lines
+from minrl.records.system_metrics import read_system_metrics
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.reevaluation import read_all_metric_lines
-from minrl.trainer.records.system_metrics import read_system_metrics
 
 
 def assert_same_trials(expected: Path, found: Path) -> None:

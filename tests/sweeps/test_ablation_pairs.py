@@ -4,11 +4,11 @@ from dataclasses import asdict
 
 import pytest
 
+from minrl.config.compose import compose
+from minrl.core.rollout import Group, Problem, Rollout, Verdict
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
-from minrl.trainer.config.compose import compose
-from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 CORRECT = (0, 4, 1, 2)  # of four responses; so the first update has no mixed group
 HALF = 0.75**0.5  # 1 / std of (1, 1, -1, -1)

@@ -6,8 +6,8 @@ import shlex
 import pytest
 import yaml
 
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.evaluation_steps import is_evaluated_after
+from minrl.config.compose import compose
+from minrl.config.evaluation_steps import is_evaluated_after
 from tests.sweeps.conftest import SECOND_LONG
 
 

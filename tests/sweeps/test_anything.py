@@ -26,14 +26,14 @@ from hypothesis import HealthCheck, event, given, settings
 from hypothesis import strategies as st
 
 import minrl
+from minrl.config import default_settings
+from minrl.config.compose import config_from_dict, config_to_dict
+from minrl.config.preset_files import PRESET_GROUPS, list_presets
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.schema import SWEEP_KEYS
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import PlannedTrial, build_plan_entries, expand_to_trials
-from minrl.trainer.config import default_settings
-from minrl.trainer.config.compose import config_from_dict, config_to_dict
-from minrl.trainer.config.preset_files import PRESET_GROUPS, list_presets
-from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from tests.command import SERVER
 
 pytestmark = pytest.mark.long
@@ -197,7 +197,7 @@ def _run_with_hook(test: Callable[[Path], None], place: Path) -> None:
         patch.chdir(place)
         patch.setenv("HOME", str(place))
         patch.setattr(sys, "dont_write_bytecode", True)
-        patch.setattr("minrl.trainer.config.machine.why_not_on_hub", lambda kind, name: "there is no network")
+        patch.setattr("minrl.config.machine.why_not_on_hub", lambda kind, name: "there is no network")
         for name in ("MINRL_RUNS_DIR", "MLFLOW_TRACKING_URI"):
             patch.delenv(name, raising=False)
         dry_run(place, yaml.safe_dump(GOOD))  # what is imported is imported now

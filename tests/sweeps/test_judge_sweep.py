@@ -8,8 +8,8 @@ from statistics import fmean
 
 import pytest
 
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.reevaluation import read_all_metric_lines
+from minrl.records.directory import TrialRecord
+from minrl.records.reevaluation import read_all_metric_lines
 from tests.extras.rehearsal.test_rehearsal import in_this_process  # noqa: F401
 from tests.small_model import write_model, write_rows
 

@@ -21,10 +21,10 @@ from pathlib import Path
 import pytest
 import yaml
 
+from minrl.records.directory import TrialRecord
+from minrl.records.reevaluation import read_final_metrics
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.sweeps.storage.trial import TrialStorage
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.reevaluation import read_final_metrics
 from minrl.trainer.trial import run as trial_run
 from tests.in_process import run_minrl
 from tests.sweeps.conftest import SECOND_LONG, command_environment

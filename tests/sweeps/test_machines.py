@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
-from minrl.trainer.records.directory import TrialRecord
 from tests.sweeps.machines import OUTSIDE, PORT, cluster
 from tests.sweeps.object_store import BUCKET, object_store, surroundings
 from tests.sweeps.slow_task import SLOW_TASK

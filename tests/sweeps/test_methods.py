@@ -7,10 +7,10 @@ import pytest
 from minrl import ConfigError, open_study
 from minrl.analysis.measures.cumulative_cost import read_cumulative_cost
 from minrl.analysis.measures.x_axis import XAxis
+from minrl.config.compose import compose
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import expand_to_trials
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 from tests.trainer.trial.test_run import numbers, policy

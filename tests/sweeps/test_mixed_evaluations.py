@@ -15,21 +15,21 @@ from minrl.analysis.measures.problems import ProblemResults
 from minrl.analysis.runs.evaluations import select_evaluation
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.source import open_sources
+from minrl.config.compose import compose_for_seeds
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_checksummed_json
+from minrl.core.rollout import Group, Problem, Rollout, Verdict
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.plan import PLAN_FILE
+from minrl.records.reevaluation import clear_named_evaluation
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.progress.imported import build_archive_trial_rows
 from minrl.sweeps.progress.sweep_result import describe_sweep
 from minrl.sweeps.progress.variant_scores import measure_variant_scores
 from minrl.sweeps.running.repair.syncing import sync_to_mlflow
-from minrl.trainer.config.compose import compose_for_seeds
 from minrl.trainer.evaluation.final import save_final_evaluation
 from minrl.trainer.evaluation.size import EvaluationSize
-from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
-from minrl.trainer.records.plan import PLAN_FILE
-from minrl.trainer.records.reevaluation import clear_named_evaluation
-from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 SEEDS, STEPS, PROBLEMS = (0, 1, 2), 4, 10
 PLANNED = EvaluationSize(4)

@@ -5,7 +5,7 @@ The manual's table of families comes from `tests.model_families.FAMILIES`.
 
 import pytest
 
-from minrl.trainer.records.directory import LifecycleState, TrialRecord
+from minrl.records.directory import LifecycleState, TrialRecord
 from tests.extras.rehearsal.test_rehearsal import in_this_process  # noqa: F401
 from tests.model_families import FAMILIES, load_as_user, load_declared_class, logprob_gap, write_family
 from tests.small_model import small_settings, sums, write_rows

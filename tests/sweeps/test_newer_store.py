@@ -4,8 +4,8 @@ from importlib.metadata import version
 
 import pytest
 
+from minrl.records.tracking.database import LATEST_REVISIONS, read_schema_revision, sqlite_transaction
 from minrl.sweeps.planning.ledger import read_ledger
-from minrl.trainer.records.tracking.database import LATEST_REVISIONS, read_schema_revision, sqlite_transaction
 from tests.sweeps.conftest import SECOND_LONG
 
 CAUSE = "newer MLflow"

@@ -19,9 +19,9 @@ from minrl import open_study
 from minrl.analysis.runs.stores.client import ClientStore
 from minrl.core import keys
 from minrl.sweeps.planning.ledger import read_ledger
+from tests.records.tracking.conftest import mlflow_server  # noqa: F401
 from tests.sweeps.conftest import SECOND_LONG, start_minrl
 from tests.sweeps.same_trials import assert_mirror_is_whole
-from tests.trainer.records.tracking.conftest import mlflow_server  # noqa: F401
 
 pytestmark = [pytest.mark.fetch, pytest.mark.long, pytest.mark.timeout(1800)]
 

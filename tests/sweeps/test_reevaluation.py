@@ -8,12 +8,12 @@ import pytest
 
 from minrl.core import keys
 from minrl.core.files import write_json
+from minrl.records.directory import LifecycleState, TrialRecord
+from minrl.records.plan import read_plan
+from minrl.records.reevaluation import read_final_metrics
+from minrl.records.tracking.store import connect_to_mlflow, search_runs_by_tags
 from minrl.sweeps.planning.ledger import read_ledger
-from minrl.trainer.records.directory import LifecycleState, TrialRecord
-from minrl.trainer.records.input_hashes import input_hashes_entry
-from minrl.trainer.records.plan import read_plan
-from minrl.trainer.records.reevaluation import read_final_metrics
-from minrl.trainer.records.tracking.store import connect_to_mlflow, search_runs_by_tags
+from minrl.trainer.recording.input_hashes import input_hashes_entry
 from tests.small_model import write_model
 from tests.sweeps.object_store import BUCKET, object_store
 from tests.trainer.trial.evaluated_again import read_scores

@@ -12,12 +12,12 @@ from rich.console import Console
 from minrl import open_study
 from minrl.core import keys
 from minrl.extras.tuning.search import DEFAULT_LR_GRID, build_initial_grid, tune_sweep
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.progress.mlflow_summary import build_mlflow_summary
 from minrl.sweeps.running.job import TrialJob
 from minrl.sweeps.running.submission import Submission
-from minrl.trainer.records.directory import TrialRecord
 from tests.analysis.runs.stores.readers import assert_equal_readers
 from tests.sweeps.without_ray import recorded, run_jobs
 

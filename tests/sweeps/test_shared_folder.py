@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from minrl.core import keys
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.trainer.records.directory import TrialRecord
 from tests.sweeps.conftest import ROOT, start_python
 from tests.sweeps.ray_nodes import SIGNED, head
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from minrl.trainer.records.directory import LifecycleState, TrialRecord
+from minrl.records.directory import LifecycleState, TrialRecord
 from tests.command import Started
 from tests.trainer.trial.test_stop_signals import read_results
 

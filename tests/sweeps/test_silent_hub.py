@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from tests.sweeps.conftest import SECOND_LONG
 from tests.vllm_on_cpu import FEW_TOKENS

@@ -7,10 +7,10 @@ import pytest
 import yaml
 
 from minrl.analysis.figures.paper import read_paper_table_1
+from minrl.config.compose import compose
+from minrl.config.preset_files import list_presets
 from minrl.sweeps.file.spec import SPECS_DIR, find_sweep_file, list_built_in_modules, list_built_in_sweeps, load_spec
 from minrl.sweeps.planning.trials import expand_to_trials, get_sweep_cli_argument
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.preset_files import list_presets
 
 TRIALS = {  # variants x axis values x seeds
     "demo": 2 * 1 * 5,

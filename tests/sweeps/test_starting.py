@@ -11,11 +11,11 @@ from pathlib import Path
 import psutil
 import pytest
 
+from minrl.config.compose import compose
 from minrl.core.processes import is_process_alive
+from minrl.records.directory import TrialIdentity
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import TrialIdentity
-from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from minrl.trainer.trial.run import run_trial
 from tests.command import Started
 

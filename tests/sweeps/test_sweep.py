@@ -12,8 +12,8 @@ from mlflow import MlflowClient
 
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.trainer.records.directory import TrialRecord
 from tests.in_process import run_minrl
 from tests.sweeps.conftest import command_environment
 

@@ -12,10 +12,10 @@ from mlflow import MlflowClient
 from minrl import open_study
 from minrl.api.mlflow_pages import FIGURE_WIDTH
 from minrl.core import keys
-from minrl.trainer.records.plan import read_sweep_id
-from minrl.trainer.records.tracking.sweep_choice import AmbiguousSweepError
+from minrl.records.plan import read_sweep_id
+from minrl.records.tracking.sweep_choice import AmbiguousSweepError
+from tests.records.tracking.conftest import mlflow_server  # noqa: F401
 from tests.sweeps.conftest import start_minrl
-from tests.trainer.records.tracking.conftest import mlflow_server  # noqa: F401
 
 TRAINER = """\
 echo "the password is hunter2"

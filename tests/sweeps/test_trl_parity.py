@@ -8,10 +8,10 @@ import torch
 from datasets import Dataset
 from trl import GRPOTrainer
 
+from minrl.config.compose import compose
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.sweeps.specs.trl_parity import Trial, settings
-from minrl.trainer.config.compose import compose
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from tests.small_model import write_model
 from tests.trainer.algorithm.test_other_trainers import LONGEST, gradient, numbers

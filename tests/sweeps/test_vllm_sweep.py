@@ -4,9 +4,9 @@ import pytest
 
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
+from minrl.records.directory import TrialRecord
+from minrl.records.tracking.store import connect_to_mlflow
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.tracking.store import connect_to_mlflow
 from tests.vllm_on_cpu import FEW_TOKENS
 
 pytestmark = [

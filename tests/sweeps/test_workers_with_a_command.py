@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.sweeps.running.workers.leases import LEASES_DIR
-from minrl.trainer.records.directory import TrialRecord
 from tests.command import Started
 from tests.sweeps.conftest import ROOT
 from tests.sweeps.test_shared_folder import AHEAD_S, SITE

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Self
 
 import pytest
 
+from minrl.config import needs_base_training
 from minrl.core import keys
-from minrl.trainer.config import needs_base_training
-from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
-from minrl.trainer.records.result_versions import RESULTS_VERSION
+from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.records.result_versions import RESULTS_VERSION
 
 if TYPE_CHECKING:  # it brings Ray, which most tests need not import
     from minrl.sweeps.ray_tune.scheduling import JobSchedule

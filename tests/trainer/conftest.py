@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import compose
-from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
+from minrl.config import TrialConfig
+from minrl.config.compose import compose
+from minrl.core.rollout import Group, Problem, Rollout, Verdict
 from tests.in_process import own_modules
 
 # "7=" asks for "#7": a one-layer model learns it in seconds, well enough for groups of every composition.

@@ -14,7 +14,7 @@ from types import SimpleNamespace
 import psutil
 import torch.distributed as dist
 
-from minrl.trainer.config import TrialConfig
+from minrl.config import TrialConfig
 from minrl.trainer.engines.distributed.controller import RankController, exit_on_error, run_command_loop
 from minrl.trainer.engines.distributed.launch import RankConfig
 from minrl.trainer.engines.distributed.process_group import TrialProcessGroup

@@ -5,7 +5,7 @@ import os
 from pathlib import Path
 from typing import Any
 
-from minrl.trainer.config import ModelConfig
+from minrl.config import ModelConfig
 from tests.in_process import run_minrl
 from tests.miniature.scaling import build_python_path
 from tests.small_model import write_copies, write_model

@@ -8,9 +8,11 @@ import pytest
 import torch
 from transformers.utils import is_flash_attn_2_available
 
+from minrl.config import ModelConfig, TrialConfig
 from minrl.core import keys
+from minrl.core.rollout import Problem, Rollout
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
-from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.adapter_weights import LoraAdapter, linear_with_adapter
@@ -18,8 +20,6 @@ from minrl.trainer.models.build import build_model, load_policy, load_policy_and
 from minrl.trainer.models.collate import collate_rollouts
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 from minrl.trainer.models.logprobs import logprobs_and_entropies
-from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord
-from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.run import run_trial

@@ -14,15 +14,15 @@ import torch
 from torch import Tensor
 from transformers import get_scheduler
 
+from minrl.config import AlgorithmConfig, TrialConfig
 from minrl.core import keys
+from minrl.core.rollout import Group, Problem, Rollout, Scores, Verdict
 from minrl.core.seeds import derive_seed
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import MiniBatch
-from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.loop import train_step
-from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Verdict
+from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.settings import scheduled_learning_rate
 from minrl.trainer.step.timer import PhaseTimer

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from minrl.config import TrialConfig
 from minrl.core import keys
 from minrl.extras.explain.source import SourceCheckpoint, load_source_policy
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.checksums import find_checksum_mismatches
-from minrl.trainer.records.directory import TrialRecord
+from minrl.records.checksums import find_checksum_mismatches
+from minrl.records.directory import TrialRecord
 from minrl.trainer.trial.build import close_components
 from tests.trainer.trial.test_run import numbers, policy, run, start, steps_taken
 

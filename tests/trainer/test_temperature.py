@@ -9,16 +9,16 @@ from torch import Tensor
 from transformers import PreTrainedModel
 from transformers.generation.logits_process import TemperatureLogitsWarper, TopPLogitsWarper
 
+from minrl.config import EngineConfig, ModelConfig, OptimConfig, RolloutConfig
+from minrl.config.compose import compose
+from minrl.config.sampling import GREEDY, SamplingOptions
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Group, Problem, Rollout, Verdict
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
-from minrl.trainer.config import EngineConfig, ModelConfig, OptimConfig, RolloutConfig
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.sampling import GREEDY, SamplingOptions
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.sampling.decoding.scheduler import apply_temperature_and_top_p
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler

@@ -8,11 +8,11 @@ import pytest
 import torch
 from torch import Tensor
 
+from minrl.config import TrialConfig
 from minrl.core import keys
 from minrl.core.errors import SyncError
-from minrl.trainer.config import TrialConfig
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord
 from minrl.trainer.sampling.vllm_isolation import VllmIsolation
 from minrl.trainer.trial.run import run_trial
 

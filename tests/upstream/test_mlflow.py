@@ -10,8 +10,8 @@ pytestmark = pytest.mark.upstream
 
 
 def test_locations_of_artifacts(initialised_database: Path) -> None:
-    """User: trainer/records/tracking/database.py corrects these columns after a runs folder was moved."""
-    from minrl.trainer.records.tracking.database import _LOCATION_COLUMNS
+    """User: minrl/records/tracking/database.py corrects these columns after a runs folder was moved."""
+    from minrl.records.tracking.database import _LOCATION_COLUMNS
 
     columns = "SELECT t.name, c.name FROM sqlite_master t, pragma_table_info(t.name) c WHERE t.type = 'table'"
     with closing(sqlite3.connect(initialised_database)) as database:

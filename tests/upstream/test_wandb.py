@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from minrl.core.errors import ConfigError
-from tests.extras.imports.reading import logged_runs
+from tests.analysis.imports.reading import logged_runs
 
 pytestmark = pytest.mark.upstream
 pytest.importorskip("wandb")

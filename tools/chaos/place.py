@@ -14,8 +14,8 @@ import psutil
 import yaml
 
 from minrl.core import keys
-from minrl.trainer.records.directory import LifecycleState, TrialRecord
-from minrl.trainer.records.reevaluation import read_final_metrics
+from minrl.records.directory import LifecycleState, TrialRecord
+from minrl.records.reevaluation import read_final_metrics
 from tests.command import Command
 from tests.sweeps.conftest import SECOND_LONG
 

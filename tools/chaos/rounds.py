@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR
+from minrl.records.cached_folders import BASE_RESPONSES_DIR
 from tools.chaos.kinds import FAULT_KINDS, unmount
 from tools.chaos.place import ARTIFACTS, ChaosWorkspace, MetricsAndWeights, WrongEndError, assert_run_recovered
 

@@ -2,9 +2,8 @@
 
 import inspect
 
-from minrl.trainer.algorithm.custom_functions import CustomFunction, load_advantage_function, load_loss_function
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config.choices import (
+from minrl.config import AlgorithmConfig
+from minrl.config.choices import (
     Baseline,
     Denominator,
     Normalize,
@@ -14,8 +13,9 @@ from minrl.trainer.config.choices import (
     Reward,
     Sign,
 )
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.preset_files import PRESETS_DIR, list_presets, precompose_algorithms
+from minrl.config.compose import compose
+from minrl.config.preset_files import PRESETS_DIR, list_presets, precompose_algorithms
+from minrl.trainer.algorithm.custom_functions import CustomFunction, load_advantage_function, load_loss_function
 from tools.documented.texts import format_table, link_arxiv_ids, read_first_comment
 
 HEAD = ("`algorithm=`", "Method", "Differs from GRPO")

@@ -1,7 +1,7 @@
 """Every metric, by section."""
 
+from minrl.config.metrics import LENGTH_KEYS_BY_VERDICT
 from minrl.core import keys
-from minrl.trainer.config.metrics import LENGTH_KEYS_BY_VERDICT
 from tools.documented.texts import format_table, read_attribute_docstrings
 
 HEAD = ("Metric", "Meaning")

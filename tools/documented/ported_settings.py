@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from minrl.trainer.config.ported_settings import TRL_SETTINGS, VERL_SETTINGS, PortedSetting
+from minrl.config.ported_settings import TRL_SETTINGS, VERL_SETTINGS, PortedSetting
 from tools.documented.texts import format_table
 
 

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from dataclasses import fields, is_dataclass
 from typing import Any, get_args, get_type_hints
 
+from minrl.config import TrialConfig
+from minrl.config.choices import OPERATIONAL
+from minrl.config.preset_files import PRESET_GROUPS, PRESETS_DIR, list_presets
 from minrl.core.values import read_yaml
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import OPERATIONAL
-from minrl.trainer.config.preset_files import PRESET_GROUPS, PRESETS_DIR, list_presets
 from tools.documented.texts import ROOT, format_table, link_arxiv_ids, read_attribute_docstrings, read_first_comment
 
 HEAD = ("Setting", "Default", "Meaning")
@@ -89,7 +89,7 @@ def _format_choices(annotation: Any) -> str:
     """The values that a setting takes, each with its meaning."""
     for cls in (annotation, *get_args(annotation)):
         if isinstance(cls, type) and issubclass(cls, enum.Enum):
-            docstrings = read_attribute_docstrings("trainer/config/choices.py")
+            docstrings = read_attribute_docstrings("minrl/config/choices.py")
             return "".join(f"<br>`{choice.value}`: {docstrings[f'{cls.__name__}.{choice.name}']}" for choice in cls)
     return ""
 

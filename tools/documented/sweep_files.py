@@ -1,6 +1,6 @@
 """The keys of sweep files and study files."""
 
-from minrl.extras.imports.study_file import description
+from minrl.analysis.imports.study_file import description
 from minrl.sweeps.file.schema import REQUIRED_KEYS, SWEEP_KEYS
 from tools.documented.texts import format_table
 

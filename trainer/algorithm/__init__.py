@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from minrl.trainer.rollout import Group, Verdict
+from minrl.core.rollout import Group, Verdict
 
 if TYPE_CHECKING:
     from torch import Tensor

@@ -18,13 +18,13 @@ from math import sqrt
 from statistics import fmean, stdev
 from typing import TYPE_CHECKING
 
+from minrl.config import AlgorithmConfig
+from minrl.config.choices import Baseline, Normalize, Objective, Rejected, Reward, Sign
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Group, Verdict
 from minrl.core.seeds import derive_seed
 from minrl.trainer.algorithm.custom_functions import compute_custom_advantages
 from minrl.trainer.algorithm.preference_pairs import choose_preference_pairs
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config.choices import Baseline, Normalize, Objective, Rejected, Reward, Sign
-from minrl.trainer.rollout import Group, Verdict
 
 if TYPE_CHECKING:
     from torch import Tensor

@@ -11,13 +11,13 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from minrl.config import AlgorithmConfig
+from minrl.config.preset_files import list_presets
 from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.rollout import Group
 from minrl.trainer.algorithm import COMPARES_RESPONSES_ATTR, NEEDS_GREEDY_ATTR, AdvantageInputs
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config.preset_files import list_presets
 from minrl.trainer.custom_code.loading import import_custom_object
 from minrl.trainer.custom_code.signatures import read_signature
-from minrl.trainer.rollout import Group
 
 log = logging.getLogger(__name__)
 

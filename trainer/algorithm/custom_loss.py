@@ -7,10 +7,10 @@ from dataclasses import dataclass
 import torch
 from torch import Tensor
 
+from minrl.config import AlgorithmConfig
 from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm import LossInputs
 from minrl.trainer.algorithm.custom_functions import CustomFunction, load_loss_function
-from minrl.trainer.config import AlgorithmConfig
 
 # Prefixes in an update's totals: the sum of a custom metric, and the number of tokens or responses in it.
 TOTAL_PREFIX = "custom_total/"

@@ -15,9 +15,9 @@ from dataclasses import replace
 import torch
 from torch import Tensor
 
+from minrl.config import AlgorithmConfig
+from minrl.config.choices import Baseline, Normalize
 from minrl.trainer.algorithm.advantage import STD_EPSILON, GroupAdvantages, TokenAdvantages
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config.choices import Baseline, Normalize
 
 
 def add_gae_advantages(

@@ -10,8 +10,8 @@ the reward by 0.25.
 
 from torch import Tensor
 
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.rollout import Scores
+from minrl.config import AlgorithmConfig
+from minrl.core.rollout import Scores
 
 
 def compute_kl_penalties(scores: Scores, algorithm: AlgorithmConfig) -> list[Tensor]:

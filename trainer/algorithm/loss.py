@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 import torch
 from torch import Tensor
 
+from minrl.config import AlgorithmConfig
+from minrl.config.choices import Denominator, KlLossType, LossAggMode, Ratio
 from minrl.trainer.algorithm import LossInputs
 from minrl.trainer.algorithm.custom_loss import CustomLossTerms, compute_custom_loss
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config.choices import Denominator, KlLossType, LossAggMode, Ratio
 
 KL_BOUND = 10.0  # nats per token, for `KlLossType.k3_bounded`; as in verl's `kl_penalty_forward`
 TIE_MARGIN = 1e-5  # smaller margins are rounding: the policy prefers neither response of the pair

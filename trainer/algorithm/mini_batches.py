@@ -7,9 +7,9 @@ import random
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from minrl.config import AlgorithmConfig
+from minrl.core.rollout import Group, Rollout
 from minrl.trainer.algorithm.advantage import GroupAdvantages, TokenAdvantages
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.rollout import Group, Rollout
 
 
 @dataclass(frozen=True, slots=True)

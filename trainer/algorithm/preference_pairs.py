@@ -9,8 +9,8 @@ computes their loss.
 import random
 from collections.abc import Sequence
 
+from minrl.core.rollout import Group, Verdict
 from minrl.core.seeds import derive_seed
-from minrl.trainer.rollout import Group, Verdict
 
 
 def choose_preference_pairs(groups: Sequence[Group], seed: int) -> list[tuple[int, int] | None]:

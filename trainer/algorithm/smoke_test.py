@@ -16,8 +16,10 @@ from typing import Any
 import torch
 from torch import Tensor
 
+from minrl.config import AlgorithmConfig
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Group, Problem, Rollout, Verdict
 from minrl.trainer.algorithm import LossInputs
 from minrl.trainer.algorithm.custom_functions import (
     CustomFunction,
@@ -28,8 +30,6 @@ from minrl.trainer.algorithm.custom_functions import (
 )
 from minrl.trainer.algorithm.custom_loss import average_custom_metrics, call_loss_function
 from minrl.trainer.algorithm.fake_device import NUMPY_OPS, FakeDeviceMode
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 TEST_LENGTHS = (6, 4, 2, 5)
 TEST_ADVANTAGES = (1.0, -1.0, 0.5, -0.5)

@@ -12,8 +12,8 @@ from dataclasses import replace
 
 from torch import Tensor
 
+from minrl.config import AlgorithmConfig
 from minrl.trainer.algorithm.advantage import GroupAdvantages, TokenAdvantages
-from minrl.trainer.config import AlgorithmConfig
 
 
 def add_zero_variance_advantages(

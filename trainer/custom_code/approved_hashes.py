@@ -9,9 +9,9 @@ import os
 from pathlib import Path
 from typing import Any
 
+from minrl.config import TaskConfig
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
-from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code.loading import (
     find_module_file,
     is_python_file_name,

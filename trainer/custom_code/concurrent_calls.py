@@ -17,12 +17,12 @@ from contextlib import contextmanager, suppress
 from functools import cache, partial
 from typing import Any
 
+from minrl.config import TaskConfig
 from minrl.core.errors import ServiceError
-from minrl.trainer.config import TaskConfig
+from minrl.core.rollout import Episode
 from minrl.trainer.custom_code.hangs import interrupt_hangs
 from minrl.trainer.custom_code.loading import is_custom_code_failure
 from minrl.trainer.custom_code.open_episodes import WorkerThread, grade_in_episode_thread
-from minrl.trainer.rollout import Episode
 
 log = logging.getLogger(__name__)
 

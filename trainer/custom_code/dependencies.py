@@ -14,15 +14,15 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from minrl.config import TrialConfig
 from minrl.core.code_copy import (
     find_copied_source,
     get_active_copy,
 )
 from minrl.core.errors import ConfigError
+from minrl.core.file_hashes import hash_files, list_files_recursively
 from minrl.core.notes import print_note_once
 from minrl.core.package import OWN, PACKAGES
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.custom_code.file_hashes import hash_files, list_files_recursively
 from minrl.trainer.custom_code.loading import (
     find_module_file,
     get_code_search_folder,

@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from functools import wraps
 from typing import Any
 
+from minrl.config import TaskConfig
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TaskConfig
+from minrl.core.rollout import Episode, Problem
 from minrl.trainer.custom_code.concurrent_calls import is_async
 from minrl.trainer.custom_code.loading import import_custom_object
 from minrl.trainer.custom_code.signatures import read_signature
 from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER, has_parameter
-from minrl.trainer.rollout import Episode, Problem
 
 
 @dataclass(frozen=True)

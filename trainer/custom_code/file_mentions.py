@@ -16,7 +16,7 @@ from itertools import islice
 from pathlib import Path
 from types import BuiltinFunctionType, CodeType, FrameType, FunctionType, MethodDescriptorType, MethodType
 
-from minrl.trainer.custom_code.file_versions import read_versioned_content
+from minrl.core.file_versions import read_versioned_content
 
 MAX_MISSES = 10  # calls without a path, after which a place in the code runs at full speed
 MAX_FOLDER_FILES = 1000

@@ -18,15 +18,15 @@ from typing import Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
 from minrl.core.code_copy import ChildAccess, find_copied_source, take_child_accesses
-from minrl.core.package import OWN
-from minrl.trainer.custom_code.file_mentions import LibraryCallWatcher, list_files_of_process
-from minrl.trainer.custom_code.file_versions import (
+from minrl.core.file_versions import (
     FileStamp,
     hash_content,
     read_file_stamp,
     read_file_version,
     read_versioned_content,
 )
+from minrl.core.package import OWN
+from minrl.trainer.custom_code.file_mentions import LibraryCallWatcher, list_files_of_process
 
 MAX_FILES = 5000  # recorded for each module
 _EVENTS = frozenset(

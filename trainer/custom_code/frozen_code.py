@@ -5,10 +5,10 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from minrl.config import TrialConfig
+from minrl.config.trunks import list_trunks_recursively
 from minrl.core.code_copy import get_active_copy, import_from_copy, normalize_code_path, read_source
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.trunks import list_trunks_recursively
 from minrl.trainer.custom_code.dependencies import list_custom_source_files
 from minrl.trainer.custom_code.started_scripts import find_started_scripts
 from minrl.trainer.custom_code.trial_hashes import has_custom_code

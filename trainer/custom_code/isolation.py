@@ -17,10 +17,10 @@ from weakref import WeakKeyDictionary
 import numpy as np
 import torch
 
+from minrl.config import TrialConfig
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive_seed
 from minrl.core.values import join_truncated
-from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.dependencies import FILE_KEY_PREFIX, hash_parameter_files, loaded_custom_modules
 from minrl.trainer.custom_code.loading import import_custom_object
 from minrl.trainer.custom_code.stop_signals import let_children_be_terminated

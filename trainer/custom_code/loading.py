@@ -29,7 +29,7 @@ from minrl.core.signals import STOP_SIGNALS
 from minrl.trainer.custom_code.file_reads import import_recorded
 
 if TYPE_CHECKING:
-    from minrl.trainer.config import TaskConfig
+    from minrl.config import TaskConfig
 
 SEARCH_FOLDER_ENV_VAR = "MINRL_BESIDE"  # an environment variable, so that child processes inherit it
 THREAD_ERROR = re.compile(  # of sqlite3, signal, asyncio, greenlet (Playwright) and threading

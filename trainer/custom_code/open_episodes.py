@@ -16,8 +16,8 @@ from queue import SimpleQueue
 from typing import Any, Protocol
 
 from minrl.core.errors import ConfigError, MachineError
+from minrl.core.rollout import Episode
 from minrl.trainer.custom_code.thread_checks import MainThreadNeeded, try_outside_main_thread
-from minrl.trainer.rollout import Episode
 
 log = logging.getLogger(__name__)
 

@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
+from minrl.config import TrialConfig
+from minrl.config.schema import custom_function_names
 from minrl.core.errors import ConfigError
 from minrl.core.package import own_module
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.schema import custom_function_names
 from minrl.trainer.custom_code.loading import list_reward_and_tool_names, resolve_module_and_file
 from minrl.trainer.custom_code.signatures import read_signature
 from minrl.trainer.custom_code.source_hashes import parse_python_file

@@ -9,14 +9,14 @@ line or when `api.consent` asks.
 from collections.abc import Collection
 from pathlib import Path
 
+from minrl.config import TaskConfig, TrialConfig
+from minrl.config.schema import custom_function_names
 from minrl.core.code_copy import (
     source_exists,
 )
 from minrl.core.errors import ConfigError
 from minrl.core.files import is_module_name
 from minrl.core.package import own_module, stored_name
-from minrl.trainer.config import TaskConfig, TrialConfig
-from minrl.trainer.config.schema import custom_function_names
 from minrl.trainer.custom_code.loading import (
     find_module_file,
     find_shadowing_module,

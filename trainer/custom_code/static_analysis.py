@@ -12,9 +12,9 @@ from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
 
+from minrl.config import TrialConfig
+from minrl.config.schema import operational_settings
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.schema import operational_settings
 from minrl.trainer.custom_code.dependencies import file_mtime_and_size, find_module_dependencies
 from minrl.trainer.custom_code.loading import resolve_module_and_file
 from minrl.trainer.custom_code.source_hashes import parse_python_file

@@ -16,10 +16,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cache
 
+from minrl.config import TaskConfig
 from minrl.core.errors import ConfigError, ServiceError
 from minrl.core.package import own_module
 from minrl.core.signals import STOP_SIGNALS
-from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code.loading import list_reward_and_tool_names
 
 SIGNAL_DELAY_S = 0.25  # a scheduler signals one process after another, so a child may die before this one is signalled

@@ -25,10 +25,10 @@ from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
 from typing import Any
 
+from minrl.config import TaskConfig
 from minrl.core.errors import ConfigError, MissingError, did_you_mean
 from minrl.core.files import parse_user_path
 from minrl.core.package import own_module, stored_name
-from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code.concurrent_calls import is_async, run_in_event_loop
 from minrl.trainer.custom_code.environment_class import load_environment_class
 from minrl.trainer.custom_code.loading import import_attribute, import_custom_object, wrap_custom_code_errors

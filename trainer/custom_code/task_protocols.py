@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Protocol, runtime_checkable
 
+from minrl.core.rollout import Graded, Problem, Verdict
 from minrl.trainer.custom_code.signatures import read_signature
-from minrl.trainer.rollout import Graded, Problem, Verdict
 
 EPISODE_PARAMETER = "episode"  # a parameter of custom code with this name gets the `Episode`
 

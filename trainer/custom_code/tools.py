@@ -8,14 +8,14 @@ from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import Any, Protocol, runtime_checkable
 
+from minrl.config import TaskConfig
 from minrl.core.errors import ConfigError, did_you_mean
-from minrl.trainer.config import TaskConfig
+from minrl.core.rollout import Episode
 from minrl.trainer.custom_code.environment_class import load_environment_class
 from minrl.trainer.custom_code.loading import import_custom_object, split_function_names
 from minrl.trainer.custom_code.return_values import truncate_for_message
 from minrl.trainer.custom_code.signatures import evaluate_hint, read_signature
 from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER, has_parameter
-from minrl.trainer.rollout import Episode
 
 ToolSchema = Mapping[str, Any]  # of a tool, as chat templates take it: {"type": "function", "function": {...}}
 

@@ -18,6 +18,8 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any
 
+from minrl.config import TaskConfig, TrialConfig
+from minrl.config.schema import custom_function_names
 from minrl.core.code_copy import (
     read_source,
     source_exists,
@@ -25,8 +27,6 @@ from minrl.core.code_copy import (
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.installation import format_install_command
 from minrl.core.package import OWN, PACKAGES, own_module
-from minrl.trainer.config import TaskConfig, TrialConfig
-from minrl.trainer.config.schema import custom_function_names
 from minrl.trainer.custom_code.loading import (
     find_module_file,
     is_python_file_name,

@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from minrl.config.backslashes import find_broken_command
 from minrl.core.tables.kinds import SEPARATORS_BY_SUFFIX, WORKBOOK_SUFFIXES
-from minrl.trainer.config.backslashes import find_broken_command
 from minrl.trainer.data.cell_text import flatten_to_texts, is_empty_cell
 from minrl.trainer.data.column_detection import MIN_MATCHING_SHARE, get_cell, parse_collection
 from minrl.trainer.data.columns import RowReader

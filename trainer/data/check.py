@@ -13,12 +13,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from minrl.config import ModelConfig, TrialConfig, is_pretrained
+from minrl.config.check_cache import fingerprint_model_files, run_cached_check
+from minrl.config.hub import download_without_weights, find_cached_model_folder
+from minrl.config.machine import find_local_model_folder
 from minrl.core.errors import ConfigError
 from minrl.core.notes import print_note_once
-from minrl.trainer.config import ModelConfig, TrialConfig, is_pretrained
-from minrl.trainer.config.check_cache import fingerprint_model_files, run_cached_check
-from minrl.trainer.config.hub import download_without_weights, find_cached_model_folder
-from minrl.trainer.config.machine import find_local_model_folder
+from minrl.core.rollout import Problem
 from minrl.trainer.custom_code.task_loading import data_path_parameters
 from minrl.trainer.custom_code.task_protocols import CleaningTask, Task, TaskWithColumns, TaskWithSolutions
 from minrl.trainer.custom_code.tools import is_multi_turn_task, load_all_tools
@@ -31,7 +32,6 @@ from minrl.trainer.models.prompt_lengths import (
     get_context_length,
 )
 from minrl.trainer.models.templated_prompts import TEMPLATE_MARK
-from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling.multi_turn.check import (
     build_chat_format,
     check_chat_format,

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 from minrl.core.errors import ConfigError
 from minrl.core.notes import print_note_once
+from minrl.core.rollout import Turn
 from minrl.core.tables import normalize_column_name
 from minrl.core.values import pluralize
 from minrl.trainer.data.cell_text import cell_to_text, format_answer_cell
@@ -27,7 +28,6 @@ from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS
 from minrl.trainer.rewards.answers.dates import is_date
 from minrl.trainer.rewards.answers.parsed_answers import NumberAnswer, TimeOrRatio
 from minrl.trainer.rewards.answers.parsing import parse_reference
-from minrl.trainer.rollout import Turn
 
 log = logging.getLogger(__name__)
 

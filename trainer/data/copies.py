@@ -13,6 +13,7 @@ from functools import lru_cache
 from itertools import chain, product
 from typing import TYPE_CHECKING, NamedTuple
 
+from minrl.core.rollout import Problem
 from minrl.trainer.data.questions import (
     GSM8K_ANSWER_MARK,
     LATEX_SPACING,
@@ -26,7 +27,6 @@ from minrl.trainer.data.questions import (
 from minrl.trainer.rewards.answers import ExtractionRule
 from minrl.trainer.rewards.answers.canonical import canonicalize_answer
 from minrl.trainer.rewards.answers.extraction import extract_answer
-from minrl.trainer.rollout import Problem
 
 if TYPE_CHECKING:  # it imports Arrow
     from minrl.trainer.data.prepared import PreparedProblem

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Problem
 from minrl.trainer.data.cell_text import is_empty_cell
 from minrl.trainer.data.column_detection import parse_response
 from minrl.trainer.data.columns import RowReader
-from minrl.trainer.rollout import Problem
 
 SOURCE_COLUMN = "data_source"  # verl reports a score for each of its values
 MAX_GROUPS = 100  # each has its own metrics

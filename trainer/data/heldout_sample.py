@@ -2,11 +2,11 @@
 
 from collections.abc import Sequence
 
+from minrl.core.rollout import Problem
 from minrl.core.seeds import derive_seed
 from minrl.trainer.custom_code.task_protocols import CleaningTask, Task
 from minrl.trainer.data.copies import find_split_copies
 from minrl.trainer.data.lookalikes import hold_out_lookalikes
-from minrl.trainer.rollout import Problem
 
 
 def select_fixed_sample(problems: Sequence[Problem], size: int | None) -> list[Problem]:

@@ -4,10 +4,10 @@ import re
 import unicodedata
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
+from minrl.core.rollout import Problem
 from minrl.core.seeds import derive_seed
 from minrl.trainer.data.copies import normalize_question
 from minrl.trainer.rewards.answers.canonical import canonicalize_answer
-from minrl.trainer.rollout import Problem
 
 MAX_FINAL_ANSWER_CHARS = 20  # longer references may be solutions, which differ even for one problem
 _DIGITS = re.compile(r"\d+")

@@ -5,8 +5,8 @@ from collections import defaultdict
 from collections.abc import Sequence
 from functools import cached_property, lru_cache
 
+from minrl.core.rollout import Problem
 from minrl.core.seeds import derive_seed
-from minrl.trainer.rollout import Problem
 
 
 class ProblemOrder:

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.rollout import Problem
+from minrl.core.rollout import Problem
 
 
 def find_leaked_problems(train: Sequence[Problem], heldout: Sequence[Problem]) -> list[Problem]:

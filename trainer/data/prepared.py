@@ -18,7 +18,7 @@ import pyarrow.parquet as pq
 
 from minrl.core.errors import ConfigError, MissingError, first_error_line
 from minrl.core.files import atomic_path, write_json
-from minrl.trainer.rollout import Turn
+from minrl.core.rollout import Turn
 
 DEFAULT_INSTRUCTION = "\nLet's think step by step and output the final answer within \\boxed{}."  # as in the paper
 PROBLEMS_FILE, MANIFEST_FILE = "problems.parquet", "manifest.json"

@@ -1,11 +1,11 @@
 """Builds what reward functions get of a row of a data file."""
 
+from minrl.core.rollout import Problem
 from minrl.trainer.data.column_detection import parse_messages, parse_nested_cell
 from minrl.trainer.data.columns import Row
 from minrl.trainer.data.files import FileRow
 from minrl.trainer.data.source import DataSource
 from minrl.trainer.rewards.reward_arguments import RewardRow, prompt_text_or_messages
-from minrl.trainer.rollout import Problem
 
 
 def build_parsed_reward_row(problem: Problem, cells: Row) -> RewardRow:

@@ -9,9 +9,9 @@ from typing import Any, Protocol
 
 from torch import Tensor
 
+from minrl.config import AlgorithmConfig
+from minrl.core.rollout import Rollout, Scores, Scoring
 from minrl.trainer.algorithm.mini_batches import MiniBatch
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.rollout import Rollout, Scores, Scoring
 
 ShardWriter = Callable[[Path], None]
 

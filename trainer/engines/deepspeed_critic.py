@@ -10,13 +10,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from minrl.config import AlgorithmConfig, TrialConfig
+from minrl.core.rollout import Rollout, Scores, Scoring
 from minrl.trainer.algorithm.mini_batches import MiniBatch
-from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.engines import ShardWriter
 from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
 from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.torch_engine import CriticTrainer, copy_state_to_host
-from minrl.trainer.rollout import Rollout, Scores, Scoring
 
 
 class DeepSpeedEngineWithCritic(DeepSpeedEngine):

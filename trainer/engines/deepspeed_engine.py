@@ -26,9 +26,10 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
+from minrl.config import AlgorithmConfig, TrialConfig
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Rollout, Scores, Scoring
 from minrl.trainer.algorithm.mini_batches import MiniBatch
-from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.engines import ShardWriter
 from minrl.trainer.engines.deepspeed_frozen import DistributedFrozenModels
 from minrl.trainer.engines.deepspeed_shard import DeepSpeedShard
@@ -40,7 +41,6 @@ from minrl.trainer.engines.sharded_checkpoints import join_tensor_shards
 from minrl.trainer.models.lora import has_adapters, trainable_parameters
 from minrl.trainer.models.lora_files import save_lora_policy
 from minrl.trainer.models.saving import save_model
-from minrl.trainer.rollout import Rollout, Scores, Scoring
 
 # `Scores.values` needs a critic, which `trainer.engines.deepspeed_critic` adds.
 _SCORE_FIELDS = ("logprobs", "entropies", "ref_logprobs")

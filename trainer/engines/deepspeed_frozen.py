@@ -13,7 +13,8 @@ import torch.distributed as dist
 from torch import Tensor
 from transformers import PreTrainedModel
 
-from minrl.trainer.config import TrialConfig
+from minrl.config import TrialConfig
+from minrl.core.rollout import Rollout
 from minrl.trainer.engines.deepspeed_shard import DeepSpeedShard
 from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.distributed.messages import OnlyOnRank0
@@ -21,7 +22,6 @@ from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.frozen_models import FrozenModels, check_context_length, load_frozen_model
 from minrl.trainer.models.build import load_hf_config
-from minrl.trainer.rollout import Rollout
 
 MOVED_REFERENCE = "reference"
 

@@ -3,8 +3,8 @@
 import math
 from typing import Any
 
-from minrl.trainer.config import EngineConfig, OptimConfig
-from minrl.trainer.config.choices import Offload
+from minrl.config import EngineConfig, OptimConfig
+from minrl.config.choices import Offload
 
 # With ZeRO-3, every rank keeps weights of at most this many values complete: norms and biases, but no matrix.
 MAX_PERSISTENT_NUMEL = 10_000

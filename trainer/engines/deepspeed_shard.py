@@ -21,12 +21,13 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
+from minrl.config import AlgorithmConfig, TrialConfig
+from minrl.config.choices import Dtype, Offload
+from minrl.config.device import runs_on_gpu
 from minrl.core.errors import ConfigError, DivergedError
 from minrl.core.gpus import name_gpus_by_number
+from minrl.core.rollout import Rollout, Scores, Scoring
 from minrl.trainer.algorithm.mini_batches import MiniBatch
-from minrl.trainer.config import AlgorithmConfig, TrialConfig
-from minrl.trainer.config.choices import Dtype, Offload
-from minrl.trainer.config.device import runs_on_gpu
 from minrl.trainer.engines.compiled_ops import load_deepspeed_ops
 from minrl.trainer.engines.deepspeed_settings import (
     build_deepspeed_config,
@@ -45,7 +46,6 @@ from minrl.trainer.models.lora import (
     list_unmerged_lora_layers,
     trainable_parameters,
 )
-from minrl.trainer.rollout import Rollout, Scores, Scoring
 
 
 class _PolicyWrapper(torch.nn.Module):

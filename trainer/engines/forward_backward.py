@@ -17,6 +17,10 @@ from torch import Tensor
 from torch.nn.utils.rnn import pad_sequence
 from transformers import PreTrainedModel
 
+from minrl.config import AlgorithmConfig, EngineConfig
+from minrl.config.choices import Objective
+from minrl.config.device import deterministic_backward
+from minrl.core.rollout import Rollout, Scores, Scoring, is_scored
 from minrl.trainer.algorithm import LossInputs
 from minrl.trainer.algorithm.custom_functions import load_loss_function
 from minrl.trainer.algorithm.custom_loss import CustomLossTerms, compute_custom_loss
@@ -29,9 +33,6 @@ from minrl.trainer.algorithm.loss import (
     truncated_importance_weights,
 )
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample, find_rows_with_gradient
-from minrl.trainer.config import AlgorithmConfig, EngineConfig
-from minrl.trainer.config.choices import Objective
-from minrl.trainer.config.device import deterministic_backward
 from minrl.trainer.engines.update_metrics import merge_loss_totals
 from minrl.trainer.models.attention import get_compute_dtype, uses_packed_sequences, uses_prefix_tree
 from minrl.trainer.models.collate import TokenBatch, collate_for_model
@@ -45,7 +46,6 @@ from minrl.trainer.models.logprobs import (
 from minrl.trainer.models.lora import disable_adapters, get_lora_rank
 from minrl.trainer.models.packing import MicroBatch, distribute_micro_batches, distribute_preference_pairs
 from minrl.trainer.models.prompt_sharing import distribute_prompt_groups
-from minrl.trainer.rollout import Rollout, Scores, Scoring, is_scored
 
 SYNC_CHECK_EVERY = (
     16  # the policy scores one in this many of the responses whose log-probabilities the sampler has returned

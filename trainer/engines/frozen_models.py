@@ -12,10 +12,11 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedConfig, PreTrainedModel, PreTrainedTokenizerBase
 
+from minrl.config import TrialConfig
+from minrl.config.choices import Attention, Dtype
+from minrl.config.model import RESERVED_MODEL_NAMES
 from minrl.core.errors import ConfigError, did_you_mean
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import Attention, Dtype
-from minrl.trainer.config.model import RESERVED_MODEL_NAMES
+from minrl.core.rollout import Rollout
 from minrl.trainer.engines.forward_backward import MicroBatchRunner, num_tokens
 from minrl.trainer.models.adapter_weights import merge_adapters
 from minrl.trainer.models.attention import configure_attention, get_compute_dtype
@@ -24,7 +25,6 @@ from minrl.trainer.models.fused_kernels import FUSED_MODEL_TYPES, enable_fused_k
 from minrl.trainer.models.lora import copy_weights, load_policy_copy
 from minrl.trainer.models.lora_files import load_unmerged_weights, read_saved_adapter_rank
 from minrl.trainer.models.prompt_lengths import get_context_length
-from minrl.trainer.rollout import Rollout
 
 
 def load_frozen_model(path: Path, config: TrialConfig, device: torch.device, is_base: bool = False) -> PreTrainedModel:

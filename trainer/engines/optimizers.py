@@ -9,9 +9,9 @@ import torch
 from torch.nn import Parameter
 from torch.optim import Optimizer
 
+from minrl.config import OptimConfig
 from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm.custom_functions import CustomFunction, bind_function_params, load_custom_function
-from minrl.trainer.config import OptimConfig
 from minrl.trainer.custom_code.loading import add_location_to_errors
 from minrl.trainer.custom_code.signatures import read_signature
 

@@ -16,12 +16,13 @@ from torch.distributed.checkpoint.staging import DefaultStager, StagingOptions
 from torch.nn.utils.rnn import pad_sequence
 from transformers import PreTrainedModel
 
+from minrl.config import AlgorithmConfig, EngineConfig, OptimConfig
+from minrl.config.device import deterministic_backward
 from minrl.core import keys
 from minrl.core.errors import DivergedError
+from minrl.core.rollout import Rollout, Scores, Scoring
 from minrl.trainer.algorithm.gae import compute_value_loss
 from minrl.trainer.algorithm.mini_batches import MiniBatch
-from minrl.trainer.config import AlgorithmConfig, EngineConfig, OptimConfig
-from minrl.trainer.config.device import deterministic_backward
 from minrl.trainer.engines.forward_backward import MicroBatchRunner, make_autocast, num_tokens
 from minrl.trainer.engines.optimizers import CombinedOptimizer
 from minrl.trainer.engines.update_metrics import compute_actor_metrics, is_update_finite
@@ -38,7 +39,6 @@ from minrl.trainer.models.lora_files import save_lora_policy
 from minrl.trainer.models.packing import pack_by_token_budget
 from minrl.trainer.models.saving import save_model
 from minrl.trainer.models.value_model import Critic
-from minrl.trainer.rollout import Rollout, Scores, Scoring
 
 SYNCHRONOUS_STAGING = StagingOptions(
     use_pinned_memory=False, use_shared_memory=False, use_async_staging=False, use_non_blocking_copy=False

@@ -3,10 +3,10 @@
 import math
 from collections.abc import Callable, Mapping, Sequence
 
+from minrl.config import AlgorithmConfig
+from minrl.config.choices import Objective
 from minrl.core import keys
 from minrl.trainer.algorithm.custom_loss import COUNT_PREFIX, TOTAL_PREFIX, average_custom_metrics
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config.choices import Objective
 
 _REDUCERS: Mapping[str, Callable[[Sequence[float]], float]] = {"highest": max, "lowest": min}
 

@@ -7,22 +7,22 @@ the metrics into its own final evaluation, so its results do not depend on the s
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from minrl.config import TrialConfig
+from minrl.config.base_evaluation import base_evaluation_settings
+from minrl.config.sampling import with_greedy_evaluation
 from minrl.core import keys
+from minrl.core.file_hashes import hash_json
 from minrl.core.files import read_checksummed_json, write_checksummed_json
+from minrl.core.rollout import Group, Problem
 from minrl.core.seeds import derive_seed
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.base_evaluation import base_evaluation_settings
-from minrl.trainer.config.sampling import with_greedy_evaluation
+from minrl.records.cached_folders import BASE_RESPONSES_DIR, ensure_cached_folder
+from minrl.records.directory import BASE_WEIGHTS_KEY, TrialRecord
 from minrl.trainer.custom_code.dependencies import list_custom_source_files
 from minrl.trainer.custom_code.file_reads import list_loaded_files
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.evaluation.final import compute_final_metrics, select_greedy_metrics
-from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR, ensure_cached_folder
-from minrl.trainer.records.content_hashes import hash_json
-from minrl.trainer.records.directory import BASE_WEIGHTS_KEY, TrialRecord
-from minrl.trainer.records.environment import collect_environment, with_code_and_model_versions
-from minrl.trainer.records.trial_ids import task_hash
-from minrl.trainer.rollout import Group, Problem
+from minrl.trainer.recording.environment import collect_environment, with_code_and_model_versions
+from minrl.trainer.recording.trial_ids import task_hash
 
 # Not a trial's seed, so the result does not depend on which trial ends first.
 BASE_MODEL_SEED = derive_seed(0, "base model")

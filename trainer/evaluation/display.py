@@ -12,12 +12,12 @@ from rich.console import Group as Shown
 from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.text import Text
 
+from minrl.config.device import runs_on_gpu
+from minrl.config.sampling import DEFAULT_SAMPLING, eval_sampling_options
 from minrl.core.durations import format_clock
 from minrl.core.guessed_verdicts import MEAN_SCORE_NOTE
 from minrl.core.run_score import format_percent, format_score
 from minrl.core.text_table import TextTable
-from minrl.trainer.config.device import runs_on_gpu
-from minrl.trainer.config.sampling import DEFAULT_SAMPLING, eval_sampling_options
 from minrl.trainer.evaluation.evaluated_model import EvaluatedModel
 from minrl.trainer.evaluation.metrics import ALL, EvaluationMetrics
 from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationResult, MetricsBySubset

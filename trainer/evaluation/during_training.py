@@ -7,16 +7,17 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
+from minrl.config import TrialConfig
+from minrl.config.sampling import eval_sampling_options, train_sampling_options
 from minrl.core import keys
+from minrl.core.rollout import Group, Problem, Scores
 from minrl.core.seeds import derive_seed
+from minrl.records.samples import SampleRow
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.kl_reward import compute_kl_penalties
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.sampling import eval_sampling_options, train_sampling_options
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.engines import Engine
 from minrl.trainer.models.token_texts import decode_each_token
-from minrl.trainer.records.samples import SampleRow
 from minrl.trainer.rewards.accuracy import (
     compute_accuracy_metrics,
     compute_pass_at_k_curve,
@@ -27,7 +28,6 @@ from minrl.trainer.rewards.accuracy import (
 from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rewards.overlap import grade_during
 from minrl.trainer.rewards.report import RewardReport
-from minrl.trainer.rollout import Group, Problem, Scores
 from minrl.trainer.sampling import Sampler
 from minrl.trainer.sampling.multi_turn.metrics import compute_episode_metrics
 from minrl.trainer.step.rollout_metrics import build_sample_rows, compute_entropy_and_kl

@@ -9,19 +9,20 @@ from typing import Any
 import torch
 from transformers import PreTrainedTokenizerBase
 
+from minrl.config import ModelConfig, TrialConfig
+from minrl.config.hub import is_in_hub_cache, locate_hub_model
+from minrl.config.machine import ADAPTER_DIR, check_models_available
+from minrl.config.pretrained import HUB_NAMES, fetched_model_folder
 from minrl.core.errors import ConfigError, make_damaged_error
+from minrl.core.file_hashes import hash_json
 from minrl.core.files import parse_user_path, read_json
-from minrl.trainer.config import ModelConfig, TrialConfig
-from minrl.trainer.config.hub import is_in_hub_cache, locate_hub_model
-from minrl.trainer.config.machine import ADAPTER_DIR, check_models_available
-from minrl.trainer.config.pretrained import HUB_NAMES, fetched_model_folder
+from minrl.records.checksums import find_checksum_mismatches
+from minrl.records.directory import LifecycleState, TrialRecord
 from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.models.loading import load_hf_config
-from minrl.trainer.records.adapter_base import find_adapter_base_model
-from minrl.trainer.records.checksums import find_checksum_mismatches
-from minrl.trainer.records.content_hashes import hash_json, weights_hash
-from minrl.trainer.records.directory import LifecycleState, TrialRecord
-from minrl.trainer.records.trial_ids import base_model_hash
+from minrl.trainer.recording.adapter_base import find_adapter_base_model
+from minrl.trainer.recording.content_hashes import weights_hash
+from minrl.trainer.recording.trial_ids import base_model_hash
 
 
 @dataclass(frozen=True)

@@ -6,9 +6,9 @@ from itertools import chain, zip_longest
 from rich.console import Console
 from rich.text import Text
 
+from minrl.core.rollout import Group, Rollout, Verdict
 from minrl.core.terminal import escape_unprintable
 from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationResult
-from minrl.trainer.rollout import Group, Rollout, Verdict
 
 MAX_TEXT_LENGTH = 600  # characters of the longest text that is shown completely
 VERDICT_COLOURS = {Verdict.correct: "green", Verdict.wrong: "red"}

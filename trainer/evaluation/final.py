@@ -10,21 +10,21 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
+from minrl.config import TrialConfig
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Group
 from minrl.core.seeds import derive_seed
-from minrl.trainer.config import TrialConfig
+from minrl.records.directory import MetricLine, TrialRecord
+from minrl.records.reevaluation import write_final_evaluation
 from minrl.trainer.evaluation.metrics import rows_by_set_and_difficulty
 from minrl.trainer.evaluation.size import EvaluationSize
-from minrl.trainer.records.directory import MetricLine, TrialRecord
-from minrl.trainer.records.reevaluation import write_final_evaluation
 from minrl.trainer.rewards.accuracy import (
     compute_accuracy_metrics,
     compute_pass_at_k_curve,
     compute_score_metrics,
     macro_average_over_sets,
 )
-from minrl.trainer.rollout import Group
 
 
 @dataclass(frozen=True)

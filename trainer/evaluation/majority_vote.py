@@ -8,8 +8,8 @@ bound if notation varies.
 from collections import Counter
 from collections.abc import Sequence
 
+from minrl.core.rollout import Group, Verdict
 from minrl.trainer.custom_code.task_protocols import AnsweringTask
-from minrl.trainer.rollout import Group, Verdict
 
 
 def majority_vote_accuracy(task: AnsweringTask, groups: Sequence[Group]) -> float | None:

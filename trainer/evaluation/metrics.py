@@ -12,10 +12,10 @@ from dataclasses import dataclass
 import numpy as np
 from scipy.special import stdtr, stdtrit
 
+from minrl.core.rollout import Group, Verdict
 from minrl.trainer.custom_code.task_protocols import AnsweringTask, Task
 from minrl.trainer.evaluation.majority_vote import majority_vote_accuracy
 from minrl.trainer.rewards.accuracy import compute_mean_score, estimate_pass_at_k, unclosed_thinking_share
-from minrl.trainer.rollout import Group, Verdict
 
 CONFIDENCE_LEVEL = 0.95
 ALL = "all"

@@ -4,9 +4,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
+from minrl.config import TaskConfig, TrialConfig
+from minrl.config.compose import apply_overrides, flatten_override, override_key
+from minrl.core.file_hashes import hash_json
 from minrl.core.masking import MASK, find_secrets, mask_certain_secrets, mask_secrets
-from minrl.trainer.config import TaskConfig, TrialConfig
-from minrl.trainer.config.compose import apply_overrides, flatten_override, override_key
 from minrl.trainer.custom_code.approved_hashes import list_task_code_names
 from minrl.trainer.custom_code.task_loading import modules_named_in_task_params
 from minrl.trainer.evaluation.settings import (
@@ -15,7 +16,6 @@ from minrl.trainer.evaluation.settings import (
     keep_only_heldout_sets,
     list_modules_in_overrides,
 )
-from minrl.trainer.records.content_hashes import hash_json
 
 HELDOUT_SETS = "task.params.eval"
 _TEMPERATURE = "evaluation.temperature"

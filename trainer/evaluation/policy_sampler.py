@@ -6,9 +6,9 @@ from pathlib import Path
 
 import torch
 
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.device import pick_device
-from minrl.trainer.config.evaluation import EvaluationConfig
+from minrl.config import TrialConfig
+from minrl.config.device import pick_device
+from minrl.config.evaluation import EvaluationConfig
 from minrl.trainer.evaluation.evaluated_model import EvaluatedModel
 from minrl.trainer.models.attention import get_compute_dtype
 from minrl.trainer.models.lora import iter_policy_weights, load_policy_copy

@@ -10,19 +10,19 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from minrl.config.compose import config_to_dict
+from minrl.config.sampling import eval_sampling_options
 from minrl.core import keys
 from minrl.core.files import atomic_folder, parse_user_path, write_json
-from minrl.trainer.config.compose import config_to_dict
-from minrl.trainer.config.sampling import eval_sampling_options
+from minrl.core.rollout import Problem
+from minrl.records.samples import EARLIER_MESSAGES_COLUMN, TURNS_COLUMN, earlier_messages_json
 from minrl.trainer.data.prepared import read_manifest
 from minrl.trainer.evaluation.evaluated_model import EvaluatedModel
 from minrl.trainer.evaluation.metrics import CONFIDENCE_LEVEL
 from minrl.trainer.evaluation.rules import copy_episode_settings
 from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationResult
 from minrl.trainer.models.prompts import render_prompt_frame
-from minrl.trainer.records.environment import collect_environment
-from minrl.trainer.records.samples import EARLIER_MESSAGES_COLUMN, TURNS_COLUMN, earlier_messages_json
-from minrl.trainer.rollout import Problem
+from minrl.trainer.recording.environment import collect_environment
 from minrl.trainer.sampling.multi_turn.metrics import compute_episode_metrics, turns_to_json
 
 RESPONSES_FILE, SUMMARY_FILE = "responses.parquet", "summary.json"

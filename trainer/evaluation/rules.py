@@ -8,11 +8,13 @@ from dataclasses import dataclass, replace
 from types import SimpleNamespace
 from typing import Any
 
+from minrl.config import TaskConfig, TrialConfig
+from minrl.config.compose import apply_overrides, override_key
+from minrl.config.measurement import EPISODE_RULES
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TaskConfig, TrialConfig
-from minrl.trainer.config.compose import apply_overrides, override_key
-from minrl.trainer.config.measurement import EPISODE_RULES
+from minrl.core.rollout import Problem
+from minrl.records.directory import TrialRecord
 from minrl.trainer.custom_code.task_loading import canonical_task_name, close_task, load_task
 from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER, BatchVerifier, Task, has_parameter
 from minrl.trainer.custom_code.tools import (
@@ -24,8 +26,6 @@ from minrl.trainer.custom_code.tools import (
     load_tool_schemas,
 )
 from minrl.trainer.evaluation.settings import check_recorded_code_allowed, is_dataset_task
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling.multi_turn.check import get_stop_strings
 
 SINGLE_TURN_HINT = "add --single-turn to evaluate without tools and replies"

@@ -9,11 +9,13 @@ from typing import Any
 
 import torch
 
+from minrl.config import EngineConfig, TrialConfig
+from minrl.config.compose import override_key
+from minrl.config.machine import require_vllm_and_compilers
 from minrl.core.errors import ConfigError
 from minrl.core.notes import print_note_once
-from minrl.trainer.config import EngineConfig, TrialConfig
-from minrl.trainer.config.compose import override_key
-from minrl.trainer.config.machine import require_vllm_and_compilers
+from minrl.core.rollout import Group, Problem
+from minrl.records.directory import TrialRecord
 from minrl.trainer.custom_code.open_episodes import close_ungraded_episodes
 from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import Task
@@ -57,10 +59,8 @@ from minrl.trainer.evaluation.settings import (
     with_evaluation_sampling,
 )
 from minrl.trainer.models.prompts import encode_prompts, set_tool_schemas
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.input_hashes import find_changed_eval_inputs
+from minrl.trainer.recording.input_hashes import find_changed_eval_inputs
 from minrl.trainer.rewards.reward_functions import check_reward_functions
-from minrl.trainer.rollout import Group, Problem
 
 log = logging.getLogger(__name__)
 

@@ -6,9 +6,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import starmap
 
+from minrl.config import RolloutConfig, TrialConfig
+from minrl.config.sampling import MIN_PROBLEMS_PER_CALL, problems_per_sampler_call
+from minrl.core.rollout import Group, Problem, Rollout
 from minrl.core.seeds import derive_seed
-from minrl.trainer.config import RolloutConfig, TrialConfig
-from minrl.trainer.config.sampling import MIN_PROBLEMS_PER_CALL, problems_per_sampler_call
 from minrl.trainer.custom_code.stop_signals import confirm_custom_results
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.evaluation.evaluated_model import EvaluatedModel
@@ -18,7 +19,6 @@ from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.models.packing import pack_by_token_budget
 from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rewards.overlap import grade_each_batch
-from minrl.trainer.rollout import Group, Problem, Rollout
 from minrl.trainer.sampling import Sampler
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler

@@ -4,18 +4,18 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from minrl.config import TaskConfig, TrialConfig
+from minrl.config.choices import GeneratorBackend
+from minrl.config.compose import apply_overrides, compose, override_key
+from minrl.config.machine import can_use_vllm
+from minrl.config.unused_settings import UNUSED_BY_EVALUATE, find_unused_settings, warn_unused_overrides
+from minrl.config.validate import find_sampling_errors, validate_config
 from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path
-from minrl.trainer.config import TaskConfig, TrialConfig
-from minrl.trainer.config.choices import GeneratorBackend
-from minrl.trainer.config.compose import apply_overrides, compose, override_key
-from minrl.trainer.config.machine import can_use_vllm
-from minrl.trainer.config.unused_settings import UNUSED_BY_EVALUATE, find_unused_settings, warn_unused_overrides
-from minrl.trainer.config.validate import find_sampling_errors, validate_config
+from minrl.records.directory import TrialRecord
 from minrl.trainer.custom_code.loading import split_function_names
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.custom_code.task_loading import data_paths, task_module_name
-from minrl.trainer.records.directory import TrialRecord
 
 DEFAULT_RESPONSE_LIMIT = 4096  # default limit in tokens; a model with 131,072 positions could write for hours
 MATH_TASK_MODULE = "trainer.tasks.math"  # the module of the task that reads prepared sets

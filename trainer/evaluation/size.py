@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass
 
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.evaluation import list_final_response_counts
-from minrl.trainer.records.reevaluation import FINGERPRINT_KEY
+from minrl.config import TrialConfig
+from minrl.config.evaluation import list_final_response_counts
+from minrl.records.reevaluation import FINGERPRINT_KEY
 
 
 @dataclass(frozen=True)

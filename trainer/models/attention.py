@@ -13,11 +13,11 @@ import torch
 from transformers import PreTrainedModel
 from transformers.utils import is_flash_attn_2_available
 
+from minrl.config import EngineConfig
+from minrl.config.choices import Attention, Dtype
+from minrl.config.device import hide_broken_flash_attn
+from minrl.config.machine import MIN_CAPABILITY_BFLOAT16
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import EngineConfig
-from minrl.trainer.config.choices import Attention, Dtype
-from minrl.trainer.config.device import hide_broken_flash_attn
-from minrl.trainer.config.machine import MIN_CAPABILITY_BFLOAT16
 from minrl.trainer.models.attention_choice import AttentionKind, choose_attention
 from minrl.trainer.models.config_files import supports_prefix_tree
 from minrl.trainer.models.loading import choose_padded_attention

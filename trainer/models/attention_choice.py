@@ -4,7 +4,7 @@ from collections.abc import Callable
 from enum import StrEnum
 from importlib.util import find_spec
 
-from minrl.trainer.config.choices import Attention
+from minrl.config.choices import Attention
 
 
 class AttentionKind(StrEnum):

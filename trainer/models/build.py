@@ -24,7 +24,7 @@ from transformers import (
 )
 from transformers.utils import logging as transformers_logging
 
-from minrl.trainer.config.hub import must_load_from_cache
+from minrl.config.hub import must_load_from_cache
 from minrl.trainer.models.attention import configure_attention, get_compute_dtype
 from minrl.trainer.models.cpu_kernels import use_fast_cpu_kernels
 from minrl.trainer.models.fused_kernels import enable_fused_kernels
@@ -35,7 +35,7 @@ from minrl.trainer.models.logit_transforms import detect_logit_transform
 from minrl.trainer.models.prompts import set_template_kwargs
 
 if TYPE_CHECKING:
-    from minrl.trainer.config import EngineConfig, ModelConfig
+    from minrl.config import EngineConfig, ModelConfig
 
 transformers_logging.disable_progress_bar()  # a bar for loading 38 tensors only clutters the logs
 

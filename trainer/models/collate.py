@@ -8,10 +8,10 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
+from minrl.core.rollout import Rollout
 from minrl.trainer.models.attention import uses_packed_sequences, uses_prefix_tree
 from minrl.trainer.models.prefix_tree import IntArray, build_prefix_tree
 from minrl.trainer.models.tree_attention import TreeRowLayout, build_row_layout
-from minrl.trainer.rollout import Rollout
 
 
 @dataclass(frozen=True, slots=True)

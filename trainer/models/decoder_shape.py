@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from minrl.trainer.config import EngineConfig
+from minrl.config import EngineConfig
 from minrl.trainer.models.config_files import supports_prefix_tree
 
 

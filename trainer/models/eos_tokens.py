@@ -20,8 +20,8 @@ from pathlib import Path
 from jinja2 import TemplateError
 from transformers import GenerationConfig, PreTrainedConfig, PreTrainedTokenizerBase
 
+from minrl.config.hub import must_load_from_cache
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.hub import must_load_from_cache
 from minrl.trainer.models.config_files import HIDDEN_TOKEN_NAMES, NO_EOS_MESSAGE, TURN_END_TOKENS, parse_eos_token_ids
 
 # Tokens around a turn of a chat. Base models write them too, and do not list them as ends.

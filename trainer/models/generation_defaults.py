@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from minrl.config import RolloutConfig
 from minrl.core.files import translate_disk_errors, write_json
-from minrl.trainer.config import RolloutConfig
 from minrl.trainer.models.config_files import read_chat_template, read_model_json
 from minrl.trainer.models.saving import GENERATION_CONFIG_FILE, TEMPLATES_DIR, save_chat_template
 

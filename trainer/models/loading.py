@@ -17,9 +17,9 @@ from huggingface_hub.errors import StrictDataclassError
 from safetensors import SafetensorError
 from transformers import AutoConfig, PreTrainedConfig, PreTrainedModel
 
+from minrl.config.hub import is_in_hub_cache, must_load_from_cache
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.values import join_truncated
-from minrl.trainer.config.hub import is_in_hub_cache, must_load_from_cache
 from minrl.trainer.models.weight_files import read_meta_tensors
 
 DEQUANTIZABLE_METHODS = ("fp8", "mxfp4")  # transformers expands these without further packages

@@ -20,10 +20,10 @@ from torch import Tensor, nn
 from transformers import PreTrainedModel
 from transformers.pytorch_utils import Conv1D
 
+from minrl.config import ModelConfig, TrialConfig
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive_seed
 from minrl.core.values import join_truncated
-from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.models.adapter_weights import (
     LoraAdapter,
     NamedWeights,

@@ -12,9 +12,9 @@ from safetensors.torch import load_file, save_file
 from torch import Tensor
 from transformers import PreTrainedModel
 
+from minrl.config import ModelConfig
+from minrl.config.machine import ADAPTER_DIR
 from minrl.core.files import read_json, reset_file_permissions, scratch_folder, translate_disk_errors, write_json
-from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.machine import ADAPTER_DIR
 from minrl.trainer.models.adapter_names import (
     ADAPTER_CONFIG_FILE,
     ADAPTER_WEIGHTS_FILE,

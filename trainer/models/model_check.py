@@ -9,9 +9,9 @@ import torch
 from torch import nn
 from transformers import PreTrainedModel
 
+from minrl.config import TrialConfig
+from minrl.config.choices import Attention
 from minrl.core.values import join_truncated
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import Attention
 from minrl.trainer.models.attention import require_flash_support
 from minrl.trainer.models.fused_kernels import enable_fused_kernels
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing

@@ -3,15 +3,15 @@
 from collections.abc import Iterable
 from pathlib import Path
 
-from minrl.core.errors import ConfigError
-from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.hub import download_model, locate_hub_model
-from minrl.trainer.config.machine import check_model_on_hub, find_local_model_folder
-from minrl.trainer.config.model import list_model_paths
-from minrl.trainer.config.pretrained import (
+from minrl.config import ModelConfig
+from minrl.config.hub import download_model, locate_hub_model
+from minrl.config.machine import check_model_on_hub, find_local_model_folder
+from minrl.config.model import list_model_paths
+from minrl.config.pretrained import (
     fetched_model_folder,
     resolve_hub_name,
 )
+from minrl.core.errors import ConfigError
 
 
 def find_pretrained_model(model: ModelConfig) -> Path | None:

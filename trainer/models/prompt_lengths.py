@@ -8,16 +8,16 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from minrl.config import RolloutConfig, TrialConfig, every_rank_samples
+from minrl.config.choices import GeneratorBackend
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import RolloutConfig, TrialConfig, every_rank_samples
-from minrl.trainer.config.choices import GeneratorBackend
+from minrl.core.rollout import Continuation, Problem
 from minrl.trainer.models.prompts import (
     TOKENIZER_BATCH_SIZE,
     encode_prompts,
     one_problem_per_chat_layout,
     render_prompts,
 )
-from minrl.trainer.rollout import Continuation, Problem
 
 if TYPE_CHECKING:
     from transformers import PreTrainedConfig, PreTrainedTokenizerBase

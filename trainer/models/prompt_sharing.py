@@ -7,8 +7,8 @@ stores less than a token. So it counts as a part of one, `copy_weight` (`trainer
 import math
 from collections.abc import Callable, Iterable, Sequence
 
+from minrl.core.rollout import Rollout
 from minrl.trainer.models.packing import MicroBatch, distribute_micro_batches
-from minrl.trainer.rollout import Rollout
 
 MIN_LENGTH_RATIO = 0.75  # shortest row of a block, relative to its longest
 

@@ -11,8 +11,9 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from minrl.config.chat_template import CHAT_TEMPLATE_KEY
 from minrl.core.errors import ConfigError, did_you_mean
-from minrl.trainer.config.chat_template import CHAT_TEMPLATE_KEY
+from minrl.core.rollout import Problem, Turn
 from minrl.trainer.models.config_files import (
     TEMPLATE_DATE,
     RefusedError,
@@ -22,7 +23,6 @@ from minrl.trainer.models.config_files import (
 )
 from minrl.trainer.models.templated_prompts import BOS_MARK, is_templated_prompt
 from minrl.trainer.models.thinking import find_trailing_thinking_tag
-from minrl.trainer.rollout import Problem, Turn
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -150,7 +150,7 @@ def encode_prompts(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Proble
 
     With a chat template, a prompt has the special tokens that the template writes. Plain text has those that the
     tokenizer adds. So no prompt has two beginning-of-sequence tokens. Raises `ConfigError` if a problem needs something
-    that the model lacks (see `trainer.rollout.Problem`).
+    that the model lacks (see `core.rollout.Problem`).
     """
     return encode_texts(tokenizer, render_prompts(tokenizer, problems))
 

@@ -11,9 +11,9 @@ from torch import Tensor
 from transformers import AutoTokenizer, GenerationConfig, PreTrainedModel, PreTrainedTokenizerBase
 from transformers.utils import cached_file
 
+from minrl.config.hub import must_load_from_cache
+from minrl.config.machine import ADAPTER_DIR
 from minrl.core.files import translate_disk_errors
-from minrl.trainer.config.hub import must_load_from_cache
-from minrl.trainer.config.machine import ADAPTER_DIR
 from minrl.trainer.models.adapter_names import rename_adapter_for_base
 from minrl.trainer.models.adapter_weights import check_tensor_names
 from minrl.trainer.models.base_files import CONFIG_FILE, complete_from_base

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from math import comb
 
 from minrl.core import keys
+from minrl.core.rollout import Group
 from minrl.trainer.models.thinking import has_thinking_tag, text_after_thinking
-from minrl.trainer.rollout import Group
 
 
 def compute_accuracy_metrics(groups: Sequence[Group], k: int) -> dict[str, float]:

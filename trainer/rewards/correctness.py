@@ -3,11 +3,11 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from minrl.config import AlgorithmConfig, TaskConfig
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Graded, Group, Verdict
 from minrl.trainer.algorithm.advantage import depends_on_verdicts
-from minrl.trainer.config import AlgorithmConfig, TaskConfig
-from minrl.trainer.rollout import Graded, Group, Verdict
 
 MAX_LISTED_VALUES = 10
 

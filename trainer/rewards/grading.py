@@ -6,9 +6,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from minrl.config import TaskConfig
 from minrl.core.errors import ConfigError
 from minrl.core.nonfatal import warn_on_error
-from minrl.trainer.config import TaskConfig
+from minrl.core.rollout import Graded, Group, Problem, Rollout, Verdict
 from minrl.trainer.custom_code.concurrent_calls import (
     SERVICE_HINT,
     FailedCallError,
@@ -26,7 +27,6 @@ from minrl.trainer.custom_code.thread_checks import report_alarms_in_threads
 from minrl.trainer.rewards.correctness import explain_guessed_verdicts
 from minrl.trainer.rewards.report import GradedResponses, RewardReport, build_reward_report
 from minrl.trainer.rewards.reward_functions import TrainerState, grade_with_reward_functions, task_decides_correctness
-from minrl.trainer.rollout import Graded, Group, Problem, Rollout, Verdict
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from minrl.trainer.config import TrialConfig
+from minrl.config import TrialConfig
 from minrl.trainer.custom_code.loading import list_reward_and_tool_names
 
 CHECKED_TASKS = ("math", "data")  # which use the answer checker

@@ -8,10 +8,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
+from minrl.config import TaskConfig, TrialConfig
 from minrl.core import keys
 from minrl.core.errors import ConfigError, ServiceError
+from minrl.core.rollout import Rollout, Verdict
 from minrl.core.values import join_truncated
-from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.custom_code.concurrent_calls import is_async
 from minrl.trainer.custom_code.static_analysis import list_read_environment_variables
 from minrl.trainer.custom_code.task_protocols import Task
@@ -39,7 +40,6 @@ from minrl.trainer.rewards.reward_functions import (
     load_reward_functions,
     task_decides_correctness,
 )
-from minrl.trainer.rollout import Rollout, Verdict
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase

@@ -22,9 +22,9 @@ from typing import Any, Protocol, runtime_checkable
 
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.notes import print_note_once
+from minrl.core.rollout import Episode, PlayedTurn, Problem, Rollout
 from minrl.trainer.custom_code.signatures import read_signature
 from minrl.trainer.custom_code.task_protocols import EPISODE_PARAMETER
-from minrl.trainer.rollout import Episode, PlayedTurn, Problem, Rollout
 
 RESPONSE_ARGS = ("response", "completion", "model_output", "predict_str")  # the last two are from verl's own functions
 TRL_ARGS = ("prompts", "completions", "completion_ids")

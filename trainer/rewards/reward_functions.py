@@ -14,10 +14,11 @@ from functools import partial
 from statistics import fmean
 from typing import TYPE_CHECKING, Any, Self
 
+from minrl.config import TaskConfig, TrialConfig
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.keys import BY_TASK
 from minrl.core.notes import print_note_once
-from minrl.trainer.config import TaskConfig, TrialConfig
+from minrl.core.rollout import Graded, Problem, Rollout
 from minrl.trainer.custom_code.concurrent_calls import SERVICE_HINT, FailedCallError, call_for_each, find_http_status
 from minrl.trainer.custom_code.environment_class import get_environment_rewards
 from minrl.trainer.custom_code.loading import import_custom_object, make_custom_code_error, split_function_names
@@ -29,7 +30,6 @@ from minrl.trainer.rewards.reward_arguments import (
     RewardRow,
     build_reward_rows,
 )
-from minrl.trainer.rollout import Graded, Problem, Rollout
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase

@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
-from minrl.trainer.config.sampling import SamplingOptions
-from minrl.trainer.rollout import Problem, Rollout
+from minrl.config.sampling import SamplingOptions
+from minrl.core.rollout import Problem, Rollout
 
 if TYPE_CHECKING:
     from torch import Tensor

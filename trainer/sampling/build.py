@@ -7,11 +7,11 @@ from pathlib import Path
 import torch
 from transformers import PreTrainedModel
 
+from minrl.config import TrialConfig
+from minrl.config.choices import GeneratorBackend
+from minrl.config.machine import require_vllm_and_compilers
+from minrl.config.schema import uses_vllm_sleep
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import GeneratorBackend
-from minrl.trainer.config.machine import require_vllm_and_compilers
-from minrl.trainer.config.schema import uses_vllm_sleep
 from minrl.trainer.models.attention import get_compute_dtype
 from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.models.cpu_kernels import use_fast_cpu_kernels

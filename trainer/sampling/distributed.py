@@ -4,10 +4,10 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from torch import Tensor
 
-from minrl.trainer.config.sampling import SamplingOptions
+from minrl.config.sampling import SamplingOptions
+from minrl.core.rollout import Continuation, Problem, Rollout
 from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
-from minrl.trainer.rollout import Continuation, Problem, Rollout
 from minrl.trainer.sampling import TrainingSampler, set_keep_awake
 
 

@@ -10,11 +10,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from minrl.config.sampling import SamplingOptions
+from minrl.core.rollout import Continuation, Problem, Rollout
 from minrl.core.seeds import derive_seed
-from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.custom_code.stop_signals import track_custom_results
 from minrl.trainer.models.prompt_lengths import encode_prompts_within_limit
-from minrl.trainer.rollout import Continuation, Problem, Rollout
 from minrl.trainer.sampling import TrainingSampler, keep_sampler_awake
 from minrl.trainer.sampling.multi_turn.context import EpisodeContext, reply_to_last_turns, start_episodes
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules

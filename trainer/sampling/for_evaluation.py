@@ -6,12 +6,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from minrl.config import TrialConfig
+from minrl.config.choices import GeneratorBackend
+from minrl.config.sampling import SamplingOptions, eval_sampling_options, train_sampling_options
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import GeneratorBackend
-from minrl.trainer.config.sampling import SamplingOptions, eval_sampling_options, train_sampling_options
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.models.eos_tokens import decode_response
-from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling import Sampler, TrainingSampler
 from minrl.trainer.sampling.episodes import EpisodeSampler
 

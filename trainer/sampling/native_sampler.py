@@ -12,14 +12,14 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
+from minrl.config import RolloutConfig
+from minrl.config.sampling import SamplingOptions
+from minrl.core.rollout import Problem, Rollout
 from minrl.core.seeds import derive_seed
-from minrl.trainer.config import RolloutConfig
-from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.models.eos_tokens import decode_response, get_eos_token_ids
 from minrl.trainer.models.lora import copy_weights
 from minrl.trainer.models.prompt_lengths import compute_length_limits, encode_prompts_within_limit, get_context_length
 from minrl.trainer.models.prompts import with_thinking_tags
-from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling.decoding.network import NativeDecoder
 from minrl.trainer.sampling.decoding.scheduler import DecodeScheduler, DecodingResponse
 from minrl.trainer.sampling.multi_turn.stopping import make_stop_check

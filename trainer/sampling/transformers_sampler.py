@@ -13,17 +13,17 @@ from transformers import (
     StoppingCriteriaList,
 )
 
+from minrl.config import RolloutConfig
+from minrl.config.sampling import DEFAULT_SAMPLING, SamplingOptions
 from minrl.core.errors import DivergedError
+from minrl.core.rollout import Problem, Rollout
 from minrl.core.seeds import derive_seed
-from minrl.trainer.config import RolloutConfig
-from minrl.trainer.config.sampling import DEFAULT_SAMPLING, SamplingOptions
 from minrl.trainer.models.attention import use_padded_attention
 from minrl.trainer.models.eos_tokens import decode_response, get_eos_token_ids
 from minrl.trainer.models.lora import adapter_autocast, copy_weights
 from minrl.trainer.models.packing import pack_by_token_budget
 from minrl.trainer.models.prompt_lengths import compute_length_limits, encode_prompts_within_limit, get_context_length
 from minrl.trainer.models.prompts import with_thinking_tags
-from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling.multi_turn.stopping import StopCheck, make_stop_check
 
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     import torch
     from transformers import PretrainedConfig
 
-    from minrl.trainer.config import RolloutConfig
+    from minrl.config import RolloutConfig
 
 # What vLLM needs on a GPU in addition to weights and cache: activations, and the logits of 256 responses.
 WORKSPACE_BYTES = 3 * 2**29

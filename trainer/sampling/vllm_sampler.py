@@ -18,13 +18,14 @@ import torch
 from torch import Tensor
 from transformers import PretrainedConfig, PreTrainedTokenizerBase
 
+from minrl.config import RolloutConfig
+from minrl.config.device import update_peak_gpu_memory
+from minrl.config.hub import must_load_from_cache
+from minrl.config.sampling import SamplingOptions
 from minrl.core.errors import ConfigError, SyncError
+from minrl.core.rollout import Continuation, Problem, Rollout
 from minrl.core.seeds import derive_seed
 from minrl.core.values import join_truncated
-from minrl.trainer.config import RolloutConfig
-from minrl.trainer.config.device import update_peak_gpu_memory
-from minrl.trainer.config.hub import must_load_from_cache
-from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.models.adapter_weights import LoraAdapter, NamedWeights, pair_with_adapters
 from minrl.trainer.models.build import load_hf_config
 from minrl.trainer.models.config_files import has_recurrent_layers
@@ -32,7 +33,6 @@ from minrl.trainer.models.eos_tokens import decode_response, get_eos_token_ids, 
 from minrl.trainer.models.prompt_lengths import compute_length_limits, encode_prompts_within_limit, get_context_length
 from minrl.trainer.models.prompts import with_thinking_tags
 from minrl.trainer.models.saving import resolve_model_folder
-from minrl.trainer.rollout import Continuation, Problem, Rollout
 from minrl.trainer.sampling.multi_turn.stopping import make_stop_check
 from minrl.trainer.sampling.vllm_isolation import VllmIsolation, import_vllm_class
 from minrl.trainer.sampling.vllm_limits import (

@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable, Sequence
 
 from torch import Tensor
 
-from minrl.trainer.config.sampling import SamplingOptions
-from minrl.trainer.rollout import Problem, Rollout
+from minrl.config.sampling import SamplingOptions
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.sampling import TrainingSampler, set_keep_awake
 
 NamedWeights = Iterable[tuple[str, Tensor]]

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.rollout import Problem
+from minrl.core.rollout import Problem
 from minrl.trainer.step.response import Response, require_finite_float
 
 

@@ -6,11 +6,11 @@ from typing import Any
 
 from torch import Tensor
 
+from minrl.config import AlgorithmConfig, TrialConfig
+from minrl.config.sampling import SamplingOptions
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Problem, Rollout, Scores
 from minrl.trainer.algorithm.mini_batches import MiniBatch
-from minrl.trainer.config import AlgorithmConfig, TrialConfig
-from minrl.trainer.config.sampling import SamplingOptions
-from minrl.trainer.rollout import Problem, Rollout, Scores
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.interface import Step
 from minrl.trainer.step.response import (

@@ -11,24 +11,24 @@ from typing import cast
 
 from torch import Tensor
 
-from minrl.core import keys
-from minrl.core.seeds import derive_seed
-from minrl.trainer.algorithm.advantage import apply_random_rewards, depends_on_verdicts, passes_group_filter
-from minrl.trainer.algorithm.custom_functions import load_advantage_function
-from minrl.trainer.config import AlgorithmConfig, TrialConfig, dynamic_sampling
-from minrl.trainer.config.choices import Baseline, GeneratorBackend, Rejected
-from minrl.trainer.config.required_passes import (
+from minrl.config import AlgorithmConfig, TrialConfig, dynamic_sampling
+from minrl.config.choices import Baseline, GeneratorBackend, Rejected
+from minrl.config.required_passes import (
     MIN_SCORED_RESPONSES,
     count_scored_problems,
     count_scored_responses,
     reads_all_references,
     uses_partial_scoring,
 )
-from minrl.trainer.config.sampling import GREEDY, SamplingOptions, train_sampling_options
-from minrl.trainer.records.checkpoint import TrialProgress
+from minrl.config.sampling import GREEDY, SamplingOptions, train_sampling_options
+from minrl.core import keys
+from minrl.core.rollout import Group, Problem, Rollout, Scores, Scoring, is_scored
+from minrl.core.seeds import derive_seed
+from minrl.trainer.algorithm.advantage import apply_random_rewards, depends_on_verdicts, passes_group_filter
+from minrl.trainer.algorithm.custom_functions import load_advantage_function
+from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.rewards.correctness import reject_guessed_verdicts
 from minrl.trainer.rewards.overlap import grade_during, grades_in_background
-from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Scoring, is_scored
 from minrl.trainer.sampling.multi_turn.branches import ParentEpisodeIndex
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.deferred_reference import defer_references

@@ -6,14 +6,14 @@ from typing import Any
 
 import torch
 
-from minrl.trainer.config import TrialConfig
+from minrl.config import TrialConfig
+from minrl.core.rollout import Group, Rollout
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.data.check import CheckedData
 from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.engines import Engine
 from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
-from minrl.trainer.rollout import Group, Rollout
 from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from minrl.trainer.step.effect_tracking import EffectTracker

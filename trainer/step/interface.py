@@ -15,20 +15,20 @@ from typing import TYPE_CHECKING, Any
 
 from torch import Tensor
 
+from minrl.config import AlgorithmConfig, TrialConfig
+from minrl.config.choices import Baseline
+from minrl.config.sampling import SamplingOptions
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Problem, Rollout, Scores
 from minrl.core.seeds import derive_seed
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.gae import add_gae_advantages
 from minrl.trainer.algorithm.kl_reward import compute_kl_penalties
 from minrl.trainer.algorithm.mini_batches import MiniBatch, find_rows_with_gradient, split_into_mini_batches
 from minrl.trainer.algorithm.zero_variance import add_zero_variance_advantages
-from minrl.trainer.config import AlgorithmConfig, TrialConfig
-from minrl.trainer.config.choices import Baseline
-from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.custom_code.stop_signals import confirm_custom_results
 from minrl.trainer.engines.frozen_models import FrozenModels
-from minrl.trainer.rollout import Problem, Rollout, Scores
 from minrl.trainer.sampling.multi_turn.given_responses import attach_to_problems
 from minrl.trainer.step.arguments import (
     require_groups,

@@ -13,13 +13,13 @@ from statistics import fmean, variance
 
 from torch import Tensor
 
+from minrl.config import TrialConfig
+from minrl.config.choices import KlLossType
+from minrl.config.required_passes import count_scored_responses
 from minrl.core import keys
+from minrl.core.rollout import Problem, Rollout, Scores
 from minrl.core.seeds import derive_seed
 from minrl.trainer.algorithm.loss import estimate_token_kl
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import KlLossType
-from minrl.trainer.config.required_passes import count_scored_responses
-from minrl.trainer.rollout import Problem, Rollout, Scores
 
 MAX_CERTAIN_SHARE = 0.25  # of the sample
 

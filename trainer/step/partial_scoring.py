@@ -2,7 +2,7 @@
 
 Metrics need both models on a sample of the responses (`trainer.step.metric_sample`). The loss needs scores only for
 responses with a gradient, and the first update computes its own old log-probabilities. An empty tensor stands for a
-score that is left out, and a metric that would need it is not logged. See also `trainer.config.required_passes`.
+score that is left out, and a metric that would need it is not logged. See also `config.required_passes`.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -11,16 +11,16 @@ from dataclasses import replace
 import torch
 from torch import Tensor
 
-from minrl.core import keys
-from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample, find_rows_with_gradient
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config.required_passes import (
+from minrl.config import AlgorithmConfig
+from minrl.config.required_passes import (
     needs_old_logprobs,
     needs_reference_model,
     reads_all_references,
 )
+from minrl.core import keys
+from minrl.core.rollout import Rollout, Scores, Scoring, is_scored
+from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample, find_rows_with_gradient
 from minrl.trainer.engines import Engine
-from minrl.trainer.rollout import Rollout, Scores, Scoring, is_scored
 
 RATIO_METRICS = (keys.ACTOR_PPO_KL, keys.ACTOR_RATIO_MAX, keys.ACTOR_RATIO_MIN)
 KEPT_SAMPLE_METRICS = (keys.TRAINED_ENTROPY, keys.ACTOR_TIS_CLIPFRAC)  # they also cover responses without a gradient

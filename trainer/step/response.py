@@ -8,10 +8,10 @@ from typing import Any
 import torch
 from torch import Tensor
 
+from minrl.config import AlgorithmConfig
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Episode, Group, PlayedTurn, Problem, Rollout, Scores, Verdict
 from minrl.trainer.algorithm.advantage import GroupAdvantages, TokenAdvantages, compute_group_rewards
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.rollout import Episode, Group, PlayedTurn, Problem, Rollout, Scores, Verdict
 from minrl.trainer.step.deferred_reference import DeferredReference, resolve_reference
 
 

@@ -6,8 +6,8 @@ from itertools import compress
 from statistics import fmean
 
 from minrl.core import keys
+from minrl.core.rollout import Group
 from minrl.trainer.algorithm.advantage import GroupAdvantages
-from minrl.trainer.rollout import Group
 
 
 def reward_variation_metrics(groups: Sequence[Group], advantages: Sequence[GroupAdvantages]) -> dict[str, float]:

@@ -11,14 +11,14 @@ from dataclasses import dataclass
 
 import torch
 
+from minrl.config.choices import KlLossType
 from minrl.core import keys
+from minrl.core.rollout import Group, Scores, Verdict, is_scored
+from minrl.records.samples import SampleRow, earlier_messages_json
 from minrl.trainer.algorithm.advantage import GroupAdvantages
 from minrl.trainer.algorithm.gae import explained_variance
 from minrl.trainer.algorithm.loss import estimate_token_kl
-from minrl.trainer.config.choices import KlLossType
-from minrl.trainer.records.samples import SampleRow, earlier_messages_json
 from minrl.trainer.rewards.accuracy import compute_score_metrics, unclosed_thinking_share
-from minrl.trainer.rollout import Group, Scores, Verdict, is_scored
 from minrl.trainer.sampling.multi_turn.metrics import compute_episode_metrics, turns_to_json
 from minrl.trainer.step.reward_variance import reward_variation_metrics
 

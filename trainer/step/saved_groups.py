@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from minrl.core.rollout import Problem, Rollout, Verdict
+from minrl.records.samples import GroupRow, earlier_messages_json
 from minrl.trainer.algorithm.mini_batches import TrainingSample
-from minrl.trainer.records.samples import GroupRow, earlier_messages_json
-from minrl.trainer.rollout import Problem, Rollout, Verdict
 from minrl.trainer.sampling.multi_turn.metrics import turns_to_json
 from minrl.trainer.step.response import Response, require_finite_float
 

@@ -6,10 +6,10 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import Any
 
+from minrl.config import AlgorithmConfig, TrialConfig
+from minrl.config.algorithm_rules import find_algorithm_errors
+from minrl.config.choices import Schedule
 from minrl.core.errors import ConfigError, did_you_mean
-from minrl.trainer.config import AlgorithmConfig, TrialConfig
-from minrl.trainer.config.algorithm_rules import find_algorithm_errors
-from minrl.trainer.config.choices import Schedule
 from minrl.trainer.step.response import require_finite_float
 
 ASSIGN_SETTINGS = (

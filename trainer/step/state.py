@@ -28,7 +28,7 @@ _ALLOWED_NAMES = {
     "numpy._core.multiarray": ("_reconstruct", "scalar"),
     "numpy.core.multiarray": ("_reconstruct", "scalar"),
 }
-_ALLOWED_MODULE_PREFIXES = ("minrl.trainer.rollout", "minrl.trainer.step.response", "torch.nn.modules.", "torch.optim.")
+_ALLOWED_MODULE_PREFIXES = ("minrl.core.rollout", "minrl.trainer.step.response", "torch.nn.modules.", "torch.optim.")
 _ADVICE = "keep numbers, texts, containers, tensors, arrays, responses, problems, torch modules or your own classes"
 
 

@@ -7,14 +7,14 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 import torch
 
+from minrl.config import AlgorithmConfig, TrialConfig
+from minrl.config.algorithm_rules import GROUP_BASELINES
+from minrl.config.choices import Baseline, Normalize, Objective, Rejected, Sign
+from minrl.config.required_passes import needs_old_logprobs
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Problem
 from minrl.trainer.algorithm.smoke_test import check_loss_independence
-from minrl.trainer.config import AlgorithmConfig, TrialConfig
-from minrl.trainer.config.algorithm_rules import GROUP_BASELINES
-from minrl.trainer.config.choices import Baseline, Normalize, Objective, Rejected, Sign
-from minrl.trainer.config.required_passes import needs_old_logprobs
 from minrl.trainer.custom_code.static_analysis import names_used_by_custom_code
-from minrl.trainer.rollout import Problem
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.effect_tracking import StepModification, find_caller_location
 from minrl.trainer.step.response import Response

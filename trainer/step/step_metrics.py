@@ -8,14 +8,14 @@ from statistics import fmean
 
 import torch
 
+from minrl.config import AlgorithmConfig
 from minrl.core import keys
+from minrl.core.rollout import Scores
 from minrl.core.seeds import derive_seed
+from minrl.records.samples import GroupRow
 from minrl.trainer.algorithm.advantage import GroupAdvantages, TokenAdvantages
 from minrl.trainer.algorithm.kl_reward import compute_kl_penalties
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.records.samples import GroupRow
-from minrl.trainer.rollout import Scores
 from minrl.trainer.step.collect import MeasuredSamples, RolloutCollector
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.metric_sample import estimate_entropy_and_kl, list_sample_rows, select_metric_sample

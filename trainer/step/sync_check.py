@@ -15,8 +15,8 @@ import torch
 
 from minrl.core import keys
 from minrl.core.errors import DivergedError, SyncError
-from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.rollout import Rollout, Scores
+from minrl.core.rollout import Rollout, Scores
+from minrl.trainer.recording.checkpoint import TrialProgress
 
 FLOAT32_TOLERANCE = 1e-4  # nats; two float32 implementations differ by about 1e-6
 # In bfloat16, the base model's first samples can agree to the last bit by chance, so the floor alone is not enough.

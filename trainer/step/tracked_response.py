@@ -8,7 +8,7 @@ from typing import Any, ClassVar, Self
 
 from torch import Tensor
 
-from minrl.trainer.rollout import Verdict
+from minrl.core.rollout import Verdict
 from minrl.trainer.step.deferred_reference import resolve_reference
 from minrl.trainer.step.effect_tracking import (
     EffectTracker,

@@ -18,9 +18,9 @@ from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from typing import ClassVar
 
+from minrl.core.rollout import Problem, Verdict
 from minrl.core.seeds import derive_seed
 from minrl.trainer.models.thinking import text_after_thinking
-from minrl.trainer.rollout import Problem, Verdict
 
 HELD_OUT_ONE_IN = 8
 MAX_PROBLEMS = 1_000_000

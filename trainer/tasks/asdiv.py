@@ -11,8 +11,8 @@ from pathlib import Path
 
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.files import parse_user_path
+from minrl.core.rollout import Problem, Verdict
 from minrl.core.tables import open_table
-from minrl.trainer.rollout import Problem, Verdict
 
 HELDOUT_PROBLEMS = 200
 COLUMNS = ("body", "question", "formula")

@@ -21,6 +21,7 @@ from typing import Any
 
 from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path
+from minrl.core.rollout import Problem, Verdict
 from minrl.core.seeds import derive_seed
 from minrl.core.values import pluralize
 from minrl.trainer.data.cleaned_files import clean_file, read_uncleaned
@@ -58,7 +59,6 @@ from minrl.trainer.rewards.answers.canonical import canonicalize_answer
 from minrl.trainer.rewards.answers.extraction import extract_answer, format_as_response
 from minrl.trainer.rewards.answers.pool import CHECKER_SCRIPT, MATH_VERIFY_SCRIPT, CheckerPool, require_math_verify
 from minrl.trainer.rewards.reward_arguments import RewardRow
-from minrl.trainer.rollout import Problem, Verdict
 
 log = logging.getLogger(__name__)
 

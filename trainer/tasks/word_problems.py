@@ -15,11 +15,11 @@ from dataclasses import dataclass
 from fractions import Fraction
 from typing import ClassVar
 
+from minrl.core.rollout import Problem, Verdict
 from minrl.core.seeds import derive_seed
 from minrl.trainer.models.thinking import text_after_thinking
 from minrl.trainer.rewards.answers.canonical import canonicalize_answer
 from minrl.trainer.rewards.answers.last_number import extract_last_number
-from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks.arithmetic import HELD_OUT_ONE_IN, check_share, is_held_out
 
 MAX_PROBLEMS = 100_000  # the templates give a few million

@@ -8,14 +8,14 @@ from pathlib import Path
 
 import torch
 
+from minrl.config import TrialConfig, every_rank_samples, is_pretrained
+from minrl.config.choices import Baseline, EngineBackend, GeneratorBackend
+from minrl.config.device import configure_determinism, pick_device, runs_on_gpu
+from minrl.config.machine import require_vllm_and_compilers, resolve_frozen_model_path
+from minrl.config.schema import uses_vllm_sleep
 from minrl.core.errors import ConfigError
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.seeds import derive_seed
-from minrl.trainer.config import TrialConfig, every_rank_samples, is_pretrained
-from minrl.trainer.config.choices import Baseline, EngineBackend, GeneratorBackend
-from minrl.trainer.config.device import configure_determinism, pick_device, runs_on_gpu
-from minrl.trainer.config.machine import require_vllm_and_compilers, resolve_frozen_model_path
-from minrl.trainer.config.schema import uses_vllm_sleep
 from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.data.check import check_data

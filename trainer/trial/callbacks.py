@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 
-from minrl.trainer.records.directory import (
+from minrl.records.directory import (
     TrialStatus,
 )
 from minrl.trainer.trial.state import RunningTrial

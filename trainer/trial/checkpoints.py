@@ -7,10 +7,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.core.files import atomic_folder, reset_file_permissions
+from minrl.records.directory import POLICIES_DIR, TrialRecord
 from minrl.trainer.models.generation_defaults import save_generation_defaults, save_template_defaults
 from minrl.trainer.models.saving import copy_base_model_files, save_chat_template
-from minrl.trainer.records.checkpoint import TrialProgress, has_checkpoint, save_checkpoint
-from minrl.trainer.records.directory import POLICIES_DIR, TrialRecord
+from minrl.trainer.recording.checkpoint import TrialProgress, has_checkpoint, save_checkpoint
 from minrl.trainer.step.collect import get_refresh_interval
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.state import serialize_step_state

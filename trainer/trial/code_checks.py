@@ -2,14 +2,15 @@
 
 from collections.abc import Mapping, Sequence
 
+from minrl.core.file_hashes import hash_json
+from minrl.records.directory import (
+    CODE_WARNINGS,
+    INPUTS_KEY,
+)
+from minrl.records.file_changes import WatchedFile, WatchedFiles, record_watched_files
 from minrl.trainer.custom_code.isolation import SideEffectMonitor, reset_custom_modules
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
-from minrl.trainer.records.content_hashes import hash_json
-from minrl.trainer.records.directory import (
-    CODE_WARNINGS,
-)
-from minrl.trainer.records.file_changes import WatchedFile, WatchedFiles, record_watched_files
-from minrl.trainer.records.input_hashes import INPUTS_KEY, MODULE_PREFIX
+from minrl.trainer.recording.input_hashes import MODULE_PREFIX
 from minrl.trainer.trial.callbacks import TrialCallback
 from minrl.trainer.trial.state import RunningTrial
 

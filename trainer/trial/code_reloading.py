@@ -8,8 +8,8 @@ from types import ModuleType
 
 import psutil
 
+from minrl.config import TrialConfig
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.dependencies import find_module_dependencies, modules_loaded_from
 from minrl.trainer.custom_code.loading import (
     add_location_to_errors,
@@ -22,7 +22,7 @@ from minrl.trainer.custom_code.trial_hashes import (
     iter_imported_modules,
     list_custom_code_settings,
 )
-from minrl.trainer.records.input_hashes import clear_hash_caches
+from minrl.trainer.recording.input_hashes import clear_hash_caches
 
 SourceTexts = dict[Path, bytes]
 

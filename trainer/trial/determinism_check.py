@@ -1,7 +1,7 @@
 """Checks what `trainer.deterministic` promises: takes the first step twice and compares the results, bit for bit.
 
 On a CPU they are equal with a fixed number of threads. On a GPU, torch sums in a random order of threads unless it is
-asked for deterministic kernels (`trainer.config.device.configure_determinism`), and some operations have none.
+asked for deterministic kernels (`config.device.configure_determinism`), and some operations have none.
 """
 
 import copy
@@ -18,7 +18,7 @@ from minrl.core import keys
 from minrl.core.errors import DivergedError
 from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.loop import train_step
-from minrl.trainer.records.checkpoint import TrialProgress
+from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.state import restore_step_state, serialize_step_state
 from minrl.trainer.trial.callbacks import TrialCallback

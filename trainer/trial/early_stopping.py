@@ -5,10 +5,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from minrl.config import TrainerConfig
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TrainerConfig
-from minrl.trainer.records.directory import LifecycleState
-from minrl.trainer.records.stop_request import read_stop_request
+from minrl.records.directory import LifecycleState
+from minrl.records.stop_request import read_stop_request
 
 # In steps 0 and 1, these metrics are those of the base model, because step 1 samples before its first update.
 BASE_METRIC_PREFIXES = ("val/", "rollout/", "reward/", "group/", "verify/", "response_length/")

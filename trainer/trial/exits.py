@@ -5,19 +5,19 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from minrl.core.errors import ConfigError, MachineError, NewProcessError
+from minrl.records.checksums import write_checksums
+from minrl.records.directory import (
+    LifecycleState,
+    TrialStatus,
+)
+from minrl.records.owner import run_heartbeat
+from minrl.records.system_metrics import record_system_metrics
 from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.custom_code.loading import wrap_custom_code_errors
 from minrl.trainer.engines.distributed.error_reports import find_error_report
 from minrl.trainer.engines.distributed.forced_exit import call_before_forced_exit
 from minrl.trainer.evaluation.size import saves_last_checkpoint
-from minrl.trainer.records.checkpoint import prune_checkpoints
-from minrl.trainer.records.checksums import write_checksums
-from minrl.trainer.records.directory import (
-    LifecycleState,
-    TrialStatus,
-)
-from minrl.trainer.records.owner import run_heartbeat
-from minrl.trainer.records.system_metrics import record_system_metrics
+from minrl.trainer.recording.checkpoint import prune_checkpoints
 from minrl.trainer.trial import memory
 from minrl.trainer.trial.finish import save_and_evaluate_policies
 from minrl.trainer.trial.state import RunningTrial

@@ -15,12 +15,15 @@ from pathlib import Path
 import torch
 from transformers import PreTrainedTokenizerBase
 
+from minrl.config import TrialConfig
+from minrl.config.evaluation import count_greedy_responses
+from minrl.config.sampling import problems_per_sampler_call, with_greedy_evaluation
 from minrl.core.allocator import release_memory
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Group, Problem, Rollout
 from minrl.core.seeds import derive_seed
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.evaluation import count_greedy_responses
-from minrl.trainer.config.sampling import problems_per_sampler_call, with_greedy_evaluation
+from minrl.records.directory import AVERAGED_POLICY_DIR, CODE_WARNINGS
+from minrl.records.reevaluation import read_average_power, read_final_eval_settings
 from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.custom_code.stop_signals import confirm_custom_results
 from minrl.trainer.data.heldout_sample import list_eval_problems, select_fixed_sample
@@ -35,10 +38,7 @@ from minrl.trainer.evaluation.final import (
 from minrl.trainer.evaluation.size import EvaluationSize, final_evaluation_size
 from minrl.trainer.models.build import load_policy
 from minrl.trainer.models.lora import add_lora_adapters, trainable_parameters
-from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, CODE_WARNINGS
-from minrl.trainer.records.reevaluation import read_average_power, read_final_eval_settings
 from minrl.trainer.rewards.overlap import grade_each_batch
-from minrl.trainer.rollout import Group, Problem, Rollout
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.state import RunningTrial

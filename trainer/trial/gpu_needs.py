@@ -2,8 +2,8 @@
 
 from functools import cache
 
+from minrl.config import TrialConfig
 from minrl.core.nonfatal import warn_on_error
-from minrl.trainer.config import TrialConfig
 from minrl.trainer.trial.forecast.estimate import estimate_gpu_memory_share
 from minrl.trainer.trial.forecast.scenarios import PROMPT_TOKENS
 from minrl.trainer.trial.forecast.shapes import has_exact_shape, list_unknown_sizes

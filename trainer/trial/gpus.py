@@ -29,7 +29,7 @@ from minrl.core.gpus import (
 from minrl.core.locks import hold_file_lock
 from minrl.core.machine_check import read_gpus
 from minrl.core.values import join_truncated
-from minrl.trainer.records.owner import is_command_running
+from minrl.records.owner import is_command_running
 
 # Set in a process whose GPUs are reserved, and so in those that it starts: the holder, or 1 if Ray has assigned them.
 RESERVED_VARIABLE = "MINRL_GPUS_RESERVED"

@@ -8,6 +8,21 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from minrl.config import ModelConfig, TrialConfig
+from minrl.config.accelerators import NO_BFLOAT16_ADVICE
+from minrl.config.choices import Attention, Dtype, GeneratorBackend, Offload
+from minrl.config.hub import find_cached_model_folder
+from minrl.config.machine import (
+    check_cuda_support,
+    check_enough_gpus,
+    check_gpu_has_bfloat16,
+    check_peft_installed,
+    check_vllm_available,
+    check_wandb_installed,
+    find_local_model_folder,
+    find_missing_compilers,
+)
+from minrl.config.model import list_model_paths
 from minrl.core.errors import MissingError
 from minrl.core.file_sizes import measure_size
 from minrl.core.gpus import read_gpu_memory_gib, read_visible_gpus
@@ -22,21 +37,6 @@ from minrl.core.machine_check import (
 )
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import format_scalar, pluralize
-from minrl.trainer.config import ModelConfig, TrialConfig
-from minrl.trainer.config.accelerators import NO_BFLOAT16_ADVICE
-from minrl.trainer.config.choices import Attention, Dtype, GeneratorBackend, Offload
-from minrl.trainer.config.hub import find_cached_model_folder
-from minrl.trainer.config.machine import (
-    check_cuda_support,
-    check_enough_gpus,
-    check_gpu_has_bfloat16,
-    check_peft_installed,
-    check_vllm_available,
-    check_wandb_installed,
-    find_local_model_folder,
-    find_missing_compilers,
-)
-from minrl.trainer.config.model import list_model_paths
 from minrl.trainer.trial.forecast.estimate import (
     DiskEstimate,
     estimate_disk_usage,

@@ -10,12 +10,12 @@ from pathlib import Path
 import psutil
 import torch
 
+from minrl.config import TrialConfig
+from minrl.config.device import reset_peak_gpu_memory, runs_on_gpu, update_peak_gpu_memory
 from minrl.core import keys
 from minrl.core.allocator import keep_freed_memory, release_memory, stop_keeping_freed_memory
 from minrl.core.errors import MachineError
 from minrl.core.host import read_host_memory
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.device import reset_peak_gpu_memory, runs_on_gpu, update_peak_gpu_memory
 from minrl.trainer.trial.machine_needs import find_local_misfits
 
 TIGHT_MEMORY_SHARE = 0.5  # share of the host's memory that a trial holds before its first step

@@ -15,10 +15,21 @@ from pathlib import Path
 
 import torch
 
+from minrl.config import TrialConfig, needs_base_training
+from minrl.config.machine import check_models_available
+from minrl.config.sampling import with_greedy_evaluation
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TrialConfig, needs_base_training
-from minrl.trainer.config.machine import check_models_available
-from minrl.trainer.config.sampling import with_greedy_evaluation
+from minrl.core.rollout import Group
+from minrl.records.directory import (
+    AVERAGED_POLICY_DIR,
+    BASE_WEIGHTS_KEY,
+    MODEL_HASH_KEY,
+    LifecycleState,
+    TrialRecord,
+    TrialStatus,
+)
+from minrl.records.owner import lock_trial_dir, run_heartbeat
+from minrl.records.reevaluation import clear_named_evaluation, read_average_power
 from minrl.trainer.custom_code.frozen_code import freeze_custom_code
 from minrl.trainer.custom_code.isolation import reset_custom_modules
 from minrl.trainer.custom_code.stop_signals import confirm_custom_results
@@ -42,21 +53,10 @@ from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
 from minrl.trainer.evaluation.request import EvaluationRequest
 from minrl.trainer.evaluation.run import EvaluationPlan, plan_evaluation, run_evaluation
 from minrl.trainer.evaluation.size import final_evaluation_size
-from minrl.trainer.records.base_model import find_recorded_base_id
-from minrl.trainer.records.content_hashes import weights_hash
-from minrl.trainer.records.directory import (
-    AVERAGED_POLICY_DIR,
-    BASE_WEIGHTS_KEY,
-    MODEL_HASH_KEY,
-    LifecycleState,
-    TrialRecord,
-    TrialStatus,
-)
-from minrl.trainer.records.input_hashes import check_inputs_unchanged
-from minrl.trainer.records.owner import lock_trial_dir, run_heartbeat
-from minrl.trainer.records.reevaluation import clear_named_evaluation, read_average_power
-from minrl.trainer.records.trial_ids import base_model_hash
-from minrl.trainer.rollout import Group
+from minrl.trainer.recording.base_model import find_recorded_base_id
+from minrl.trainer.recording.content_hashes import weights_hash
+from minrl.trainer.recording.input_hashes import check_inputs_unchanged
+from minrl.trainer.recording.trial_ids import base_model_hash
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 
 log = logging.getLogger(__name__)

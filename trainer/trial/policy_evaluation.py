@@ -2,12 +2,14 @@
 
 from functools import partial
 
+from minrl.config.reward_choice import describe_trained_reward
 from minrl.core import keys
 from minrl.core.allocator import release_memory
 from minrl.core.files import write_json
 from minrl.core.seeds import derive_seed
+from minrl.records.samples import write_samples
+from minrl.records.solve_counts import write_solve_counts
 from minrl.trainer.algorithm.advantage import depends_on_verdicts
-from minrl.trainer.config.reward_choice import describe_trained_reward
 from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.custom_code.stop_signals import confirm_custom_results
 from minrl.trainer.evaluation.during_training import (
@@ -15,8 +17,6 @@ from minrl.trainer.evaluation.during_training import (
     evaluate_heldout,
     select_problems_to_score,
 )
-from minrl.trainer.records.samples import write_samples
-from minrl.trainer.records.solve_counts import write_solve_counts
 from minrl.trainer.rewards.correctness import reject_guessed_verdicts
 from minrl.trainer.rewards.report import RewardReport
 from minrl.trainer.sampling.episodes import EpisodeSampler

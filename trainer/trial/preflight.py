@@ -1,7 +1,7 @@
 """Checks that run before a trial writes anything.
 
 Imports torch only for a trial that asks for a GPU, or has a given model or custom code. The checks of a model
-that has not changed are not repeated (`trainer.config.check_cache`).
+that has not changed are not repeated (`config.check_cache`).
 """
 
 import logging
@@ -11,9 +11,25 @@ from functools import partial
 from pathlib import Path
 from statistics import fmean
 
+from minrl.config import ModelConfig, TrialConfig, is_pretrained
+from minrl.config.check_cache import fingerprint_model_files, run_cached_check
+from minrl.config.choices import GeneratorBackend, Reward
+from minrl.config.compose import flatten_config
+from minrl.config.hub import find_cached_model_folder
+from minrl.config.machine import (
+    check_models_available,
+    check_peft_installed,
+    check_vllm_available,
+    check_wandb_installed,
+    find_local_model_folder,
+)
+from minrl.config.run_names import RunDescription, build_run_description
+from minrl.config.schema import custom_function_names
+from minrl.config.torch_packages import check_torch_packages
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.masking import mask_secrets
 from minrl.core.notes import print_note_once
+from minrl.core.rollout import Problem
 from minrl.trainer.algorithm.advantage import NO_SCORES_HINT
 from minrl.trainer.algorithm.custom_functions import (
     load_advantage_function,
@@ -21,21 +37,6 @@ from minrl.trainer.algorithm.custom_functions import (
     load_step_function,
     warn_once,
 )
-from minrl.trainer.config import ModelConfig, TrialConfig, is_pretrained
-from minrl.trainer.config.check_cache import fingerprint_model_files, run_cached_check
-from minrl.trainer.config.choices import GeneratorBackend, Reward
-from minrl.trainer.config.compose import flatten_config
-from minrl.trainer.config.hub import find_cached_model_folder
-from minrl.trainer.config.machine import (
-    check_models_available,
-    check_peft_installed,
-    check_vllm_available,
-    check_wandb_installed,
-    find_local_model_folder,
-)
-from minrl.trainer.config.run_names import RunDescription, build_run_description
-from minrl.trainer.config.schema import custom_function_names
-from minrl.trainer.config.torch_packages import check_torch_packages
 from minrl.trainer.custom_code.loading import wrap_custom_code_errors
 from minrl.trainer.custom_code.task_loading import close_task, data_path_parameters, load_task
 from minrl.trainer.custom_code.task_protocols import GradingTask, Task
@@ -52,7 +53,6 @@ from minrl.trainer.models.config_files import (
 from minrl.trainer.models.prompt_lengths import LengthLimits, compute_length_limits
 from minrl.trainer.models.prompts import check_chat_template, check_template_kwargs, render_prompt_from_files
 from minrl.trainer.rewards.reward_functions import check_reward_functions
-from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling.vllm_limits import check_vllm_architecture, check_vllm_model_config
 from minrl.trainer.trial.forecast.shapes import SHIPPED_CONFIGS_DIR, find_model_config_file
 from minrl.trainer.trial.machine_needs import check_trial_machine

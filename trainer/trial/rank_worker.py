@@ -7,12 +7,12 @@ from dataclasses import dataclass
 
 import torch
 
+from minrl.config import every_rank_samples
+from minrl.config.device import pick_device
 from minrl.core.code_copy import (
     import_from_copy,
 )
 from minrl.core.nonfatal import protect_output
-from minrl.trainer.config import every_rank_samples
-from minrl.trainer.config.device import pick_device
 from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.engines.deepspeed_frozen import FrozenModelsShard
 from minrl.trainer.engines.deepspeed_shard import DeepSpeedShard

@@ -7,17 +7,17 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from minrl.config import TrialConfig
 from minrl.core.errors import MachineError
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.directory import (
+from minrl.records.directory import (
     GROUPS_DIR,
     LifecycleState,
     TrialRecord,
     TrialStatus,
 )
-from minrl.trainer.records.samples import GroupRow, write_groups
-from minrl.trainer.records.tracking.background import start_background_mirror
-from minrl.trainer.records.tracking.store import MlflowTarget
+from minrl.records.samples import GroupRow, write_groups
+from minrl.records.tracking.background import start_background_mirror
+from minrl.records.tracking.store import MlflowTarget
 from minrl.trainer.trial import memory
 
 

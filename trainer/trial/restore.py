@@ -1,20 +1,11 @@
 """Starts or resumes a trial: opens its folder, loads its models, and restores its newest checkpoint."""
 
+from minrl.config.choices import EngineBackend
 from minrl.core.errors import MachineError
 from minrl.core.gitignore import ignore_in_git_if_new
 from minrl.core.keys import SINGLE
-from minrl.trainer.config.choices import EngineBackend
-from minrl.trainer.custom_code.approved_hashes import code_folder_entry
-from minrl.trainer.custom_code.isolation import reset_custom_modules
-from minrl.trainer.data.heldout_sample import select_validation_problems
-from minrl.trainer.engines.distributed.launch import LocalLauncher
-from minrl.trainer.evaluation.base_model import BaseModelEvaluation
-from minrl.trainer.models.prompts import build_prompt_frame_record
-from minrl.trainer.records.abandoned import move_aside
-from minrl.trainer.records.base_model import base_model_metadata
-from minrl.trainer.records.checkpoint import load_latest_checkpoint
-from minrl.trainer.records.content_hashes import pretrained_model_hash
-from minrl.trainer.records.directory import (
+from minrl.records.abandoned import move_aside
+from minrl.records.directory import (
     CRASH_COUNT_KEY,
     MODEL_HASH_KEY,
     OVERRIDES_KEY,
@@ -22,11 +13,20 @@ from minrl.trainer.records.directory import (
     TrialRecord,
     TrialStatus,
 )
-from minrl.trainer.records.environment import collect_environment, with_code_and_model_versions
-from minrl.trainer.records.input_hashes import input_hashes_entry
-from minrl.trainer.records.origin_recorder import OriginRecorder
-from minrl.trainer.records.repair import repair_trial_record
-from minrl.trainer.records.resuming import update_record_for_resume
+from minrl.records.repair import repair_trial_record
+from minrl.trainer.custom_code.approved_hashes import code_folder_entry
+from minrl.trainer.custom_code.isolation import reset_custom_modules
+from minrl.trainer.data.heldout_sample import select_validation_problems
+from minrl.trainer.engines.distributed.launch import LocalLauncher
+from minrl.trainer.evaluation.base_model import BaseModelEvaluation
+from minrl.trainer.models.prompts import build_prompt_frame_record
+from minrl.trainer.recording.base_model import base_model_metadata
+from minrl.trainer.recording.checkpoint import load_latest_checkpoint
+from minrl.trainer.recording.content_hashes import pretrained_model_hash
+from minrl.trainer.recording.environment import collect_environment, with_code_and_model_versions
+from minrl.trainer.recording.input_hashes import input_hashes_entry
+from minrl.trainer.recording.origin_recorder import OriginRecorder
+from minrl.trainer.recording.resuming import update_record_for_resume
 from minrl.trainer.step.state import restore_step_state
 from minrl.trainer.trial import memory
 from minrl.trainer.trial.base_models.ensure import ensure_base_model

@@ -16,21 +16,21 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from minrl.config import TrialConfig
+from minrl.config.evaluation_steps import is_evaluated_after
+from minrl.config.trunks import NO_FORKS, ForkPlan
 from minrl.core.errors import DivergedError
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.evaluation_steps import is_evaluated_after
-from minrl.trainer.config.trunks import NO_FORKS, ForkPlan
-from minrl.trainer.custom_code.isolation import seed_global_rngs
-from minrl.trainer.custom_code.stop_signals import StopSignalInterrupt
-from minrl.trainer.engines.distributed.launch import RankLauncher
-from minrl.trainer.loop import train_step
-from minrl.trainer.records.directory import (
+from minrl.records.directory import (
     LifecycleState,
     TrialIdentity,
     TrialStatus,
 )
-from minrl.trainer.records.owner import lock_trial_dir
-from minrl.trainer.records.tracking.store import MlflowTarget
+from minrl.records.owner import lock_trial_dir
+from minrl.records.tracking.store import MlflowTarget
+from minrl.trainer.custom_code.isolation import seed_global_rngs
+from minrl.trainer.custom_code.stop_signals import StopSignalInterrupt
+from minrl.trainer.engines.distributed.launch import RankLauncher
+from minrl.trainer.loop import train_step
 from minrl.trainer.trial import memory
 from minrl.trainer.trial.callbacks import TrialCallback
 from minrl.trainer.trial.code_checks import CustomCodeChecks

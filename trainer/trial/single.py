@@ -10,6 +10,12 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from minrl.config import TrialConfig
+from minrl.config.compose import compose
+from minrl.config.schema import START_FROM_KEY
+from minrl.config.setting_warnings import list_setting_warnings
+from minrl.config.trunks import embed_trunk_configs, list_trunks_recursively
+from minrl.config.unused_settings import UNUSED_BY_TRAIN, find_unused_settings, warn_unused_overrides
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError, SyncError
@@ -20,26 +26,20 @@ from minrl.core.nonfatal import warn_on_error
 from minrl.core.signals import StopSignalHandler
 from minrl.core.terminal import escape_unprintable, open_console
 from minrl.core.values import join_truncated
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.schema import START_FROM_KEY
-from minrl.trainer.config.setting_warnings import list_setting_warnings
-from minrl.trainer.config.trunks import embed_trunk_configs, list_trunks_recursively
-from minrl.trainer.config.unused_settings import UNUSED_BY_TRAIN, find_unused_settings, warn_unused_overrides
+from minrl.records.directory import TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.owner import lock_trial_dir
+from minrl.records.reevaluation import read_all_metric_lines
+from minrl.records.repair import repair_trial_record
+from minrl.records.repository import read_repository_state
+from minrl.records.source import TrialSource, get_user_name, write_trial_source
 from minrl.trainer.custom_code.frozen_code import freeze_custom_code
 from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
 from minrl.trainer.custom_code.stop_signals import forget_stop_signal, record_stop_signal
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
-from minrl.trainer.records.base_model import find_recorded_base_id
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord, TrialStatus
-from minrl.trainer.records.owner import lock_trial_dir
-from minrl.trainer.records.reevaluation import read_all_metric_lines
-from minrl.trainer.records.repair import repair_trial_record
-from minrl.trainer.records.repository import read_repository_state
-from minrl.trainer.records.resuming import find_trial_to_resume, has_more_steps, why_results_outdated
-from minrl.trainer.records.source import TrialSource, get_user_name, write_trial_source
-from minrl.trainer.records.stale_trials import find_current_trial
-from minrl.trainer.records.trial_ids import base_model_hash, compute_trial_id
+from minrl.trainer.recording.base_model import find_recorded_base_id
+from minrl.trainer.recording.resuming import find_trial_to_resume, has_more_steps, why_results_outdated
+from minrl.trainer.recording.stale_trials import find_current_trial
+from minrl.trainer.recording.trial_ids import base_model_hash, compute_trial_id
 from minrl.trainer.trial.display.no_signal import read_custom_code_warnings, read_no_signal_warnings
 from minrl.trainer.trial.display.progress import format_trial_summary, open_base_training_display, open_trial_display
 from minrl.trainer.trial.gpu_needs import make_share_estimate
@@ -48,7 +48,7 @@ from minrl.trainer.trial.machine_needs import Workload, find_disk_and_memory_pro
 from minrl.trainer.trial.preflight import check_data_and_warn, describe_planned_run, make_local_preflight_checks
 
 if TYPE_CHECKING:
-    from minrl.trainer.records.tracking.store import MlflowTarget
+    from minrl.records.tracking.store import MlflowTarget
 
 
 def train_single_trial(
@@ -252,7 +252,7 @@ def _describe_resume(record: TrialRecord) -> str | None:
 
 
 def _prepare_tracking(uri: str | None, runs_dir: Path) -> MlflowTarget | None:
-    from minrl.trainer.records.tracking.store import MlflowTarget, choose_store_for_training, prepare_mlflow_store
+    from minrl.records.tracking.store import MlflowTarget, choose_store_for_training, prepare_mlflow_store
 
     uri = choose_store_for_training(uri or default_tracking_uri(runs_dir))
     if uri is None:

@@ -6,22 +6,22 @@ from pathlib import Path
 
 from transformers import PreTrainedTokenizerBase
 
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.evaluation import weight_averaging_power
-from minrl.trainer.config.trunks import NO_FORKS, ForkPlan
-from minrl.trainer.engines.distributed.launch import RankLauncher
-from minrl.trainer.evaluation.base_model import BaseModelEvaluation
-from minrl.trainer.records.checkpoint import TrialProgress, prune_checkpoints
-from minrl.trainer.records.directory import (
+from minrl.config import TrialConfig
+from minrl.config.evaluation import weight_averaging_power
+from minrl.config.trunks import NO_FORKS, ForkPlan
+from minrl.core.rollout import Problem
+from minrl.records.directory import (
     LifecycleState,
     TrialIdentity,
     TrialRecord,
     TrialStatus,
 )
-from minrl.trainer.records.origin_recorder import OriginRecorder
-from minrl.trainer.records.tracking.store import MlflowTarget
-from minrl.trainer.records.trial_ids import base_model_hash
-from minrl.trainer.rollout import Problem
+from minrl.records.tracking.store import MlflowTarget
+from minrl.trainer.engines.distributed.launch import RankLauncher
+from minrl.trainer.evaluation.base_model import BaseModelEvaluation
+from minrl.trainer.recording.checkpoint import TrialProgress, prune_checkpoints
+from minrl.trainer.recording.origin_recorder import OriginRecorder
+from minrl.trainer.recording.trial_ids import base_model_hash
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.averaging import WeightAverage
 from minrl.trainer.trial.build import close_components

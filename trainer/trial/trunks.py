@@ -1,4 +1,4 @@
-"""Trains the common beginning of several trials once, and starts each of them from a copy (`trainer.config.trunks`).
+"""Trains the common beginning of several trials once, and starts each of them from a copy (`config.trunks`).
 
 A trunk is a trial that has stopped at its step. It is kept next to the base models. The first trial that needs it
 trains it, and the others wait. The variant that it belongs to continues from it, too: that is the same as a resume.
@@ -15,21 +15,21 @@ from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from pathlib import Path
 
+from minrl.config import TrialConfig
+from minrl.config.schema import START_FROM_KEY, TrackingConfig
+from minrl.config.trunks import NO_FORKS, ForkPlan, Trunk, can_checkpoint_at, trunks_by_setting
 from minrl.core.errors import ConfigError, DamagedError, DivergedError, NewProcessError
+from minrl.core.file_hashes import hash_json
 from minrl.core.files import atomic_folder, link_or_copy
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.schema import START_FROM_KEY, TrackingConfig
-from minrl.trainer.config.trunks import NO_FORKS, ForkPlan, Trunk, can_checkpoint_at, trunks_by_setting
-from minrl.trainer.records.base_model import find_recorded_base_id
-from minrl.trainer.records.cached_folders import TRUNKS_DIR
-from minrl.trainer.records.checkpoint import has_checkpoint
-from minrl.trainer.records.content_hashes import hash_json
-from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
-from minrl.trainer.records.origin import read_origin, write_origin
-from minrl.trainer.records.owner import lock_trial_dir
-from minrl.trainer.records.recipes import build_recipe, is_same_recipe, read_recipe
-from minrl.trainer.records.resuming import why_results_outdated
-from minrl.trainer.records.trial_ids import base_model_hash, compute_trial_id
+from minrl.records.cached_folders import TRUNKS_DIR
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.origin import read_origin, write_origin
+from minrl.records.owner import lock_trial_dir
+from minrl.trainer.recording.base_model import find_recorded_base_id
+from minrl.trainer.recording.checkpoint import has_checkpoint
+from minrl.trainer.recording.recipes import build_recipe, is_same_recipe, read_recipe
+from minrl.trainer.recording.resuming import why_results_outdated
+from minrl.trainer.recording.trial_ids import base_model_hash, compute_trial_id
 from minrl.trainer.trial.callbacks import TrialCallback
 from minrl.trainer.trial.state import RunningTrial, TrialSetup
 

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
+from minrl.config import OptimConfig, TrialConfig
+from minrl.config.choices import OPTIMIZERS, Baseline
 from minrl.trainer.algorithm.custom_functions import load_advantage_function, load_loss_function, load_step_function
-from minrl.trainer.config import OptimConfig, TrialConfig
-from minrl.trainer.config.choices import OPTIMIZERS, Baseline
 from minrl.trainer.engines.optimizers import load_optimizer_factory
 
 

@@ -27,9 +27,9 @@ from minrl.analysis.publication.tables.final_scores import (
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import list_used_axis_values
 from minrl.analysis.runs.untrained import has_untrained
+from minrl.config.base_evaluation import NO_BASE_EVALUATION
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
 
 DIFFERENCE_COLUMNS = ["against", "effect", "effect_low", "effect_high", "p", "n", "significant"]
 

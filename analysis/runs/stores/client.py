@@ -22,9 +22,9 @@ from minrl.analysis.runs.stores.artifacts import list_local_artifacts, read_loca
 from minrl.analysis.runs.stores.history import MetricHistory, build_history_from_rows, matches_any_glob
 from minrl.core import keys
 from minrl.core.addresses import describe_store_error, make_sqlite_uri, parse_sqlite_path
-from minrl.trainer.records.content_hashes import hash_json
-from minrl.trainer.records.tracking.database import find_artifact_folder, has_current_schema, open_updated_copy
-from minrl.trainer.records.tracking.store import (
+from minrl.core.file_hashes import hash_json
+from minrl.records.tracking.database import find_artifact_folder, has_current_schema, open_updated_copy
+from minrl.records.tracking.store import (
     check_store_reachable,
     check_store_schema,
     check_tracking_uri,

@@ -15,11 +15,11 @@ from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri, parse_sqlite_path, redact_credentials
 from minrl.core.errors import ConfigError
 from minrl.core.values import join_truncated, pluralize
-from minrl.trainer.records.directory import SUPERSEDED_DIR, LifecycleState
-from minrl.trainer.records.plan import get_sweep_id, read_sweep_id
-from minrl.trainer.records.tracking.contents import read_mirror_file
-from minrl.trainer.records.tracking.database import query_trial_states
-from minrl.trainer.records.tracking.sweep_choice import NO_ID, get_tagged_sweep_id
+from minrl.records.directory import SUPERSEDED_DIR, LifecycleState
+from minrl.records.plan import get_sweep_id, read_sweep_id
+from minrl.records.tracking.contents import read_mirror_file
+from minrl.records.tracking.database import query_trial_states
+from minrl.records.tracking.sweep_choice import NO_ID, get_tagged_sweep_id
 
 MAX_NAMED_TRIALS = 3  # trials in one warning
 

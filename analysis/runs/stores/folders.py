@@ -15,19 +15,19 @@ import numpy as np
 from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.artifacts import list_local_artifacts, read_local_artifact
 from minrl.analysis.runs.stores.history import MetricHistory, build_run_history
+from minrl.config.compose import flatten_config_dict
 from minrl.core import keys
 from minrl.core.errors import DamagedError, make_damaged_error
-from minrl.trainer.config.compose import flatten_config_dict
-from minrl.trainer.records import reevaluation
-from minrl.trainer.records.directory import (
+from minrl.records import reevaluation
+from minrl.records.directory import (
     CachedTrialRecord,
     LifecycleState,
     MetricLine,
     TrialRecord,
 )
-from minrl.trainer.records.plan import PLAN_FILE, find_plan_file, list_sweep_folders, read_plan
-from minrl.trainer.records.repair import find_record_damage
-from minrl.trainer.records.tracking.contents import (
+from minrl.records.plan import PLAN_FILE, find_plan_file, list_sweep_folders, read_plan
+from minrl.records.repair import find_record_damage
+from minrl.records.tracking.contents import (
     build_run_settings,
     build_run_tags,
     final_state_tags,
@@ -174,7 +174,7 @@ def _read_settings(record: TrialRecord) -> dict[str, Any]:
 
 
 def _lines_to_history(run_id: str, lines: Sequence[MetricLine]) -> MetricHistory:
-    """`trainer.records.tracking.contents.iter_metric_values` as columns, which avoids a Python object for each
+    """`records.tracking.contents.iter_metric_values` as columns, which avoids a Python object for each
     value.
     """
     counts = np.array([len(line.metrics) for line in lines], np.int64)

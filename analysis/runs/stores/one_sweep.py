@@ -6,7 +6,7 @@ from dataclasses import replace
 from minrl.analysis.runs.stores import RunStore, StoredRun
 from minrl.analysis.runs.stores.history import MetricHistory
 from minrl.core import keys
-from minrl.trainer.records.tracking.sweep_choice import choose_sweep_id, get_tagged_sweep_id, strip_sweep_id
+from minrl.records.tracking.sweep_choice import choose_sweep_id, get_tagged_sweep_id, strip_sweep_id
 
 
 def select_sweep(store: RunStore, reference: str, own_id: str | None = None) -> OneSweepStore:

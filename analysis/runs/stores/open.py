@@ -14,8 +14,8 @@ from minrl.core.addresses import (
     suggest_store_fix,
 )
 from minrl.core.errors import ConfigError
-from minrl.trainer.records.tracking.database import NewerStoreError
-from minrl.trainer.records.tracking.store import describe_newer_store
+from minrl.records.tracking.database import NewerStoreError
+from minrl.records.tracking.store import describe_newer_store
 
 
 def open_store(uri: str) -> ClientStore:

@@ -13,6 +13,9 @@ from itertools import product
 import numpy as np
 import torch
 
+from minrl.config import AlgorithmConfig
+from minrl.config.choices import Baseline, Denominator, KlLossType, LossAggMode, Normalize, Sign
+from minrl.core.rollout import Group, Problem, Rollout, Verdict
 from minrl.extras.audit.arrays import (
     ResponseFloats,
     ResponseIndices,
@@ -37,9 +40,6 @@ from minrl.extras.audit.formula import (
 )
 from minrl.trainer.algorithm.advantage import STD_EPSILON, compute_advantages, normalization_divisors
 from minrl.trainer.algorithm.loss import estimate_token_kl, loss_aggregation_weights
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config.choices import Baseline, Denominator, KlLossType, LossAggMode, Normalize, Sign
-from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 _DUMMY_PROBLEM = Problem("", "", "", "", "")
 _AGGREGATION_MODES = (LossAggMode.seq_mean_token_mean, LossAggMode.token_mean, LossAggMode.seq_mean_token_sum)

@@ -6,6 +6,9 @@ from functools import cache
 
 import yaml
 
+from minrl.config import AlgorithmConfig
+from minrl.config import choices as chosen
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
 from minrl.core.values import format_scalar
 from minrl.extras.audit.candidates import build_selection_config
@@ -18,9 +21,6 @@ from minrl.extras.audit.formula import (
     ResponseSelection,
     find_differing_parts,
 )
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config import choices as chosen
-from minrl.trainer.config.compose import compose
 
 CISPO_LOSS = "trainer.algorithm.methods.cispo:loss"
 Settings = dict[str, object]  # of `algorithm`

@@ -12,8 +12,8 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Self
 
+from minrl.config.choices import KlLossType, Normalize
 from minrl.trainer.algorithm.advantage import STD_EPSILON
-from minrl.trainer.config.choices import KlLossType, Normalize
 
 # The words for each part; None for one that cannot be seen, or has no meaning here.
 PartDescriptions = dict[str, str | None]

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from minrl.config.preset_files import list_presets
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import parse_user_path
 from minrl.core.outputs import write_output
@@ -38,7 +39,6 @@ from minrl.extras.audit.formula import (
 from minrl.extras.audit.recording import ProbeRecording, build_probe_recording
 from minrl.extras.audit.result import Audit, read_stored_audit
 from minrl.extras.audit.running import run_command_with_probe
-from minrl.trainer.config.preset_files import list_presets
 
 
 def run_audit(command: Sequence[str], expected: ExpectedFormula | None, timeout_s: float) -> Audit:

@@ -29,6 +29,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.methods import match_configs
 from minrl.analysis.runs.source import open_sources
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
+from minrl.config.compose import compose
 from minrl.core.commands import expand_cli_commands
 from minrl.core.errors import ConfigError
 from minrl.core.nonfatal import warn_on_error
@@ -37,7 +38,6 @@ from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.planning.trials import list_all_seeds, read_plan
 from minrl.sweeps.run import submit_sweep
 from minrl.sweeps.running.submission import Submission
-from minrl.trainer.config.compose import compose
 from minrl.trainer.evaluation.named import list_size_settings
 
 SEEDS_PER_LOOK = 2  # seeds that are added between two tests

@@ -9,11 +9,11 @@ import torch
 from torch import Tensor
 
 from minrl.analysis.runs.explanation import ENTROPY, GRADED_RESPONSE_KINDS, LENGTH, RESPONSE_KINDS
+from minrl.config import TrialConfig
+from minrl.config.choices import Reward
+from minrl.core.rollout import Group, Verdict
 from minrl.extras.explain.sketch import GradientProjector
 from minrl.extras.explain.variants import ExplainedVariant, LossSlopes, SharedBatch
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import Reward
-from minrl.trainer.rollout import Group, Verdict
 
 
 @dataclass(frozen=True)

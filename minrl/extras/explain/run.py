@@ -11,6 +11,9 @@ import pandas as pd
 from minrl.analysis.figures.files import find_browser, write_drawings
 from minrl.analysis.figures.updates import draw_update_contributions
 from minrl.analysis.runs.explanation import ALL_RESPONSES, FOLDER, Explanation, UpdateSimilarity
+from minrl.config import TrialConfig
+from minrl.config.device import pick_device
+from minrl.config.machine import resolve_frozen_model_path
 from minrl.core.durations import format_duration
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive_seed
@@ -35,9 +38,6 @@ from minrl.extras.explain.variants import (
     list_unobservable_differences,
 )
 from minrl.trainer.algorithm.custom_functions import warn_once
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.device import pick_device
-from minrl.trainer.config.machine import resolve_frozen_model_path
 from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.engines.forward_backward import MicroBatchRunner

@@ -8,9 +8,9 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
+from minrl.core.rollout import Rollout
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.models.lora import trainable_parameters
-from minrl.trainer.rollout import Rollout
 
 NUM_NORM_BUCKETS = 16_381  # a prime, so that the pieces of a matrix do not line up with its rows
 _RANK_TOLERANCE = 1e-6  # of a unit vector of float32 slopes

@@ -8,15 +8,16 @@ from pathlib import Path
 import psutil
 import torch
 
+from minrl.config import ModelConfig, TrialConfig
+from minrl.config.choices import EngineBackend, GeneratorBackend
+from minrl.config.device import pick_device
+from minrl.config.machine import ADAPTER_DIR, can_use_vllm, check_adapter_merged
+from minrl.config.schema import AlgorithmConfig, needs_base_training
 from minrl.core.errors import ConfigError, did_you_mean
+from minrl.records.directory import LifecycleState, TrialRecord
 from minrl.sweeps.file.spec import Axes, SweepSpec, find_sweep_file, list_built_in_sweeps, load_spec
 from minrl.sweeps.planning.ledger import read_ledger, reject_archive
 from minrl.sweeps.planning.trials import expand_to_trials, read_plan
-from minrl.trainer.config import ModelConfig, TrialConfig
-from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
-from minrl.trainer.config.device import pick_device
-from minrl.trainer.config.machine import ADAPTER_DIR, can_use_vllm, check_adapter_merged
-from minrl.trainer.config.schema import AlgorithmConfig, needs_base_training
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.engines.torch_engine import TorchEngine
@@ -29,9 +30,8 @@ from minrl.trainer.models.lora import (
     trainable_parameters,
 )
 from minrl.trainer.models.lora_files import load_adapted_model
-from minrl.trainer.records.base_model import find_recorded_base_id
-from minrl.trainer.records.checkpoint import read_checkpoint
-from minrl.trainer.records.directory import LifecycleState, TrialRecord
+from minrl.trainer.recording.base_model import find_recorded_base_id
+from minrl.trainer.recording.checkpoint import read_checkpoint
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.build import build_components

@@ -6,23 +6,23 @@ from typing import Any, NoReturn, cast
 
 from torch import Tensor
 
+from minrl.config import AlgorithmConfig, TrialConfig
+from minrl.config.choices import Baseline, GeneratorBackend, Rejected
+from minrl.config.compose import flatten_config
+from minrl.config.measurement import EPISODE_RULES
+from minrl.config.sampling import GREEDY, SamplingOptions
+from minrl.config.schema import find_trunk_references, operational_settings
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Group, Problem, Rollout, Scores
 from minrl.trainer.algorithm.custom_functions import load_step_function
 from minrl.trainer.algorithm.mini_batches import MiniBatch
-from minrl.trainer.config import AlgorithmConfig, TrialConfig
-from minrl.trainer.config.choices import Baseline, GeneratorBackend, Rejected
-from minrl.trainer.config.compose import flatten_config
-from minrl.trainer.config.measurement import EPISODE_RULES
-from minrl.trainer.config.sampling import GREEDY, SamplingOptions
-from minrl.trainer.config.schema import find_trunk_references, operational_settings
 from minrl.trainer.custom_code.loading import add_location_to_errors
 from minrl.trainer.custom_code.static_analysis import names_used_by_custom_code
 from minrl.trainer.engines import Engine
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.loop import default_step
-from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.rollout import Group, Problem, Rollout, Scores
+from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.step.checked_step import CheckedStep
 from minrl.trainer.step.collect import RolloutCollector
 from minrl.trainer.step.components import TrialComponents

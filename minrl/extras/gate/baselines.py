@@ -21,6 +21,12 @@ from minrl.analysis.compare.provenance import read_hashed_problem_ids, read_prob
 from minrl.analysis.compare.reward_parts import find_reward_components
 from minrl.analysis.compare.same_measure import ACC_METRIC
 from minrl.analysis.compare.same_problems import MAX_UNSHARED_SHARE
+from minrl.analysis.imports.baseline_file import (
+    BASELINE_FORMAT,
+    BASELINE_SETUP_COLUMNS,
+    BASELINE_VERSION,
+    has_baseline_format,
+)
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_metrics
 from minrl.analysis.measures.evaluation_settings import (
     is_length_limit,
@@ -42,12 +48,6 @@ from minrl.core.guessed_verdicts import GUESSED_KEYS
 from minrl.core.outputs import write_output
 from minrl.core.values import join_truncated, pluralize
 from minrl.extras.gate.requirements import compute_margin_power, find_other_benchmarks
-from minrl.extras.imports.baseline_file import (
-    BASELINE_FORMAT,
-    BASELINE_SETUP_COLUMNS,
-    BASELINE_VERSION,
-    has_baseline_format,
-)
 
 _STUDY_FILE_KEYS = ("study_files", "main", "stated")  # what a study file adds to the plan
 _CHECKED_METRICS = (

@@ -2,9 +2,9 @@
 
 from operator import attrgetter
 
-from minrl.trainer.config import EngineConfig, RolloutConfig, TrialConfig
-from minrl.trainer.config.choices import EngineBackend, GeneratorBackend, Offload
-from minrl.trainer.config.schema import uses_vllm_sleep
+from minrl.config import EngineConfig, RolloutConfig, TrialConfig
+from minrl.config.choices import EngineBackend, GeneratorBackend, Offload
+from minrl.config.schema import uses_vllm_sleep
 from minrl.trainer.trial.forecast.fitting import Settings, with_settings
 from minrl.trainer.trial.rehearsal.job import ExhaustedMemory
 

@@ -4,15 +4,15 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from minrl.config import AlgorithmConfig, ModelConfig, TrialConfig, is_pretrained
+from minrl.config.choices import Attention, Baseline, Dtype, GeneratorBackend, Offload, Rejected, Sign
+from minrl.config.machine import check_enough_gpus, check_models_available
+from minrl.config.model import parse_variant_at_step
+from minrl.config.schema import START_FROM_KEY, find_trunk_references
+from minrl.config.trunks import embed_trunk_configs, trunks_by_setting
 from minrl.core.errors import MissingError
 from minrl.sweeps.planning.estimate.needs import get_grid_cell_name
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.config import AlgorithmConfig, ModelConfig, TrialConfig, is_pretrained
-from minrl.trainer.config.choices import Attention, Baseline, Dtype, GeneratorBackend, Offload, Rejected, Sign
-from minrl.trainer.config.machine import check_enough_gpus, check_models_available
-from minrl.trainer.config.model import parse_variant_at_step
-from minrl.trainer.config.schema import START_FROM_KEY, find_trunk_references
-from minrl.trainer.config.trunks import embed_trunk_configs, trunks_by_setting
 from minrl.trainer.trial.forecast.recomputation import fit_to_planned_gpu
 from minrl.trainer.trial.forecast.shapes import list_unknown_sizes
 

@@ -10,14 +10,14 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
+from minrl.config import TrialConfig
+from minrl.config.compose import flatten_config, is_free_form
 from minrl.core.files import write_json
 from minrl.core.host import read_host_memory
 from minrl.core.installation import installed_version
 from minrl.core.masking import MASK, mask_secrets
 from minrl.extras.rehearsal.results import Failure, Rehearsal, RehearsedTrial
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import flatten_config, is_free_form
-from minrl.trainer.records.environment import collect_environment
+from minrl.trainer.recording.environment import collect_environment
 
 IN_THE_LOG = "the text is in the log"
 SWEEP_FIELDS = ("passed", "is_measured", "seconds", "gpu_hours", "disk_bytes")

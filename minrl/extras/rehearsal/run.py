@@ -10,6 +10,7 @@ from pathlib import Path
 
 from rich.console import Console
 
+from minrl.config import TrialConfig
 from minrl.core.errors import ConfigError
 from minrl.core.host import read_host_memory
 from minrl.core.locks import hold_file_lock
@@ -29,6 +30,8 @@ from minrl.extras.rehearsal.report import write_rehearsal_report
 from minrl.extras.rehearsal.results import Failure, Rehearsal, RehearsedTrial
 from minrl.extras.rehearsal.totals import extrapolate_sweep_totals
 from minrl.extras.rehearsal.tracking import delete_mlflow_run, describe_missing_mlflow_data
+from minrl.records.directory import REHEARSALS_DIR, TrialIdentity
+from minrl.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from minrl.sweeps.planning.estimate.host_memory import RAY_OOM_THRESHOLD, SWEEP_OVERHEAD_BYTES
 from minrl.sweeps.planning.estimate.needs import print_setting_warnings
 from minrl.sweeps.planning.estimate.totals import SweepTotals, forecast_sweep_totals
@@ -37,9 +40,6 @@ from minrl.sweeps.running.options import RunOptions
 from minrl.sweeps.running.planned_sweep import PlannedSweep
 from minrl.sweeps.running.submission import Submission, plan_sweep
 from minrl.sweeps.running.sweep_checks import check_machine, check_sweep_data, count_concurrent_trials, plan_workload
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.directory import REHEARSALS_DIR, TrialIdentity
-from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.fitting import with_settings
 from minrl.trainer.trial.gpu_needs import make_share_estimate

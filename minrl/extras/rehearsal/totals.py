@@ -3,13 +3,13 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from minrl.config import TrialConfig
+from minrl.config.evaluation import count_final_responses, count_greedy_responses
 from minrl.extras.rehearsal.results import RehearsedTrial
 from minrl.sweeps.planning.estimate.duration import compute_makespan
 from minrl.sweeps.planning.estimate.needs import get_grid_cell_name
 from minrl.sweeps.planning.estimate.totals import SweepTotals, mark_base_evaluations, sum_gpu_hours
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.evaluation import count_final_responses, count_greedy_responses
 from minrl.trainer.trial.forecast.compute_time import (
     count_eval_problems,
     count_final_policies,

@@ -1,10 +1,10 @@
 """Checks that MLflow has received a rehearsed trial, and deletes its run afterwards."""
 
 from minrl.core.addresses import format_store_error
-from minrl.trainer.records.directory import REHEARSALS_DIR, TrialRecord
-from minrl.trainer.records.tracking.contents import read_mirror_file
-from minrl.trainer.records.tracking.missing import find_unsynced_data
-from minrl.trainer.records.tracking.store import (
+from minrl.records.directory import REHEARSALS_DIR, TrialRecord
+from minrl.records.tracking.contents import read_mirror_file
+from minrl.records.tracking.missing import find_unsynced_data
+from minrl.records.tracking.store import (
     MlflowTarget,
     check_store_reachable,
     connect_to_mlflow,

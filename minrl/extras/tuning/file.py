@@ -8,12 +8,12 @@ from pathlib import Path
 import yaml
 
 from minrl.analysis.runs.tuning import TUNED_SUFFIX
+from minrl.config.compose import override_key
 from minrl.core.errors import ConfigError
 from minrl.core.outputs import has_edits, write_output
 from minrl.core.values import read_yaml
 from minrl.sweeps.file.spec import SweepSpec, list_built_in_modules
 from minrl.sweeps.file.values import TuningRecord
-from minrl.trainer.config.compose import override_key
 
 
 def choose_tuned_file_path(spec: SweepSpec) -> Path:

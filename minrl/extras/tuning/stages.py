@@ -5,10 +5,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.analysis.compare.best_values import Cell, find_best_cell
+from minrl.config.schema import find_trunk_references
 from minrl.extras.tuning.grid import ChosenValues, TuningGrid
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import expand_to_trials, list_inherited_axes
-from minrl.trainer.config.schema import find_trunk_references
 
 Parents = Mapping[str, list[str]]  # the variants that one names, each with the tuned settings that both must share
 

@@ -10,14 +10,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from minrl.config import TrialConfig
 from minrl.core import keys
 from minrl.core.errors import DamagedError
 from minrl.core.host import available_cores
+from minrl.records.directory import TrialRecord
+from minrl.records.reevaluation import read_all_metric_lines
 from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, TrialRow, TrialState, list_sweep_names, read_trial_rows
 from minrl.sweeps.planning.trials import read_plan
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.reevaluation import read_all_metric_lines
 from minrl.trainer.trial.forecast.compute_time import estimate_trial_flops
 from minrl.trainer.trial.forecast.placement import max_ranks_per_node
 from minrl.trainer.trial.forecast.shapes import list_unknown_sizes, read_decoder_shape

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from minrl.config.accelerators import ACCELERATORS
 from minrl.core.gpus import read_gpu_memory_gib
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.estimate.needs import estimate_gpu_shares
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.config.accelerators import ACCELERATORS
 from minrl.trainer.trial.forecast.placement import gpu_reservation_per_rank, max_trials_per_gpu
 
 if TYPE_CHECKING:

@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from minrl.config import TrialConfig
 from minrl.core.host import HostMemory
 from minrl.core.machine_check import format_bytes
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import pluralize
 from minrl.sweeps.planning.estimate.duration import compute_local_concurrency
-from minrl.trainer.config import TrialConfig
 from minrl.trainer.trial.machine_needs import estimate_largest_host_bytes
 
 RAY_OOM_THRESHOLD = 0.95  # Ray kills a process if more than this share of the host's memory is in use

@@ -8,6 +8,11 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from minrl.config import ConfigError, MissingError, TrialConfig, is_pretrained
+from minrl.config.accelerators import MachineSpec, identify_accelerator
+from minrl.config.compose import apply_overrides
+from minrl.config.machine import check_models_available
+from minrl.config.preset_files import list_presets
 from minrl.core.durations import format_duration
 from minrl.core.gpus import read_visible_gpus
 from minrl.core.values import pluralize
@@ -28,11 +33,6 @@ from minrl.sweeps.planning.estimate.totals import (
     forecast_sweep_totals,
 )
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.config import ConfigError, MissingError, TrialConfig, is_pretrained
-from minrl.trainer.config.accelerators import MachineSpec, identify_accelerator
-from minrl.trainer.config.compose import apply_overrides
-from minrl.trainer.config.machine import check_models_available
-from minrl.trainer.config.preset_files import list_presets
 from minrl.trainer.trial.forecast.estimate import TrialEstimate
 from minrl.trainer.trial.forecast.placement import gpu_reservation_per_rank, max_concurrent_trials, max_trials_per_gpu
 from minrl.trainer.trial.forecast.shapes import list_unknown_sizes

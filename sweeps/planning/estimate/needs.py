@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING
 
 from rich.text import Text
 
+from minrl.config import TrialConfig
+from minrl.config.accelerators import MachineSpec
+from minrl.config.model import list_model_paths
+from minrl.config.reward_choice import describe_trained_reward
+from minrl.config.setting_warnings import list_setting_warnings
 from minrl.core.durations import format_duration
 from minrl.core.machine_check import format_bytes
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.estimate.duration import compute_local_concurrency, compute_makespan, find_measured_speed
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.accelerators import MachineSpec
-from minrl.trainer.config.model import list_model_paths
-from minrl.trainer.config.reward_choice import describe_trained_reward
-from minrl.trainer.config.setting_warnings import list_setting_warnings
 from minrl.trainer.trial.display.tables import build_estimate_table
 from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate_gpu_memory_share, estimate_trial_resources
 from minrl.trainer.trial.forecast.shapes import describe_unknown_size, list_unknown_sizes

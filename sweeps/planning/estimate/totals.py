@@ -4,6 +4,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from minrl.config import TrialConfig
+from minrl.config.base_evaluation import base_evaluation_settings
 from minrl.core.durations import format_duration
 from minrl.sweeps.file.values import GpuPrice
 from minrl.sweeps.planning.estimate.duration import find_measured_speed
@@ -14,8 +16,6 @@ from minrl.sweeps.planning.estimate.needs import (
     group_variants_by_estimate,
 )
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.base_evaluation import base_evaluation_settings
 from minrl.trainer.trial.display.tables import format_with_si_prefix
 from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate_trial_resources
 from minrl.trainer.trial.machine_needs import drop_unused_accelerator, peak_disk_bytes

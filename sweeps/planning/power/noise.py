@@ -19,14 +19,14 @@ from minrl.analysis.runs.archive import load_built_in_runs
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.settings import list_control_variants
 from minrl.analysis.statistics.means import as_float
+from minrl.config import TrialConfig
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError, MachineError
+from minrl.records.plan import list_sweep_folders
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.estimate.needs import count_expected_heldout
 from minrl.sweeps.planning.trials import read_plan
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.plan import list_sweep_folders
 from minrl.trainer.trial.forecast.compute_time import count_eval_problems
 
 log = logging.getLogger(__name__)

@@ -15,9 +15,9 @@ from minrl.analysis.figures.paper import LLAMA, QWEN, read_digitised_curves, rea
 from minrl.analysis.measures.end_scores import STEADY_SCORE
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.analysis.statistics.means import MeanEstimate, estimate_mean
+from minrl.config import TrialConfig
 from minrl.core import keys
 from minrl.sweeps.planning.power.noise import SeedNoise
-from minrl.trainer.config import TrialConfig
 
 # The paper's effects are assumed only from a third of its 300 steps on, and for batches that are not tiny.
 MIN_STEPS, MAX_STEPS, MIN_BATCH = 100, 300, 256

@@ -20,7 +20,7 @@ from minrl.core.processes import child_process
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.ray_tune.clusters.nodes import CONNECTED, NODE_TIMEOUT_S
 from minrl.sweeps.storage.objects import ObjectStorage
-from minrl.trainer.records.environment import collect_environment
+from minrl.trainer.recording.environment import collect_environment
 from minrl.trainer.trial.forecast.memory_fit import AvailableGpus
 from minrl.trainer.trial.machine_needs import find_gpu_misfits
 

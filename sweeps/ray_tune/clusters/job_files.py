@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from minrl.config.compose import compose
 from minrl.core.code_copy import normalize_code_path
 from minrl.core.errors import ConfigError
 from minrl.core.files import is_module_name
@@ -15,17 +16,16 @@ from minrl.core.notes import print_note_once
 from minrl.core.package import OWN
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated
+from minrl.records.copy_rules import find_private_files, find_secret_files
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.axes import list_axis_values
 from minrl.sweeps.planning.code import list_copied_files
 from minrl.sweeps.planning.command_files import find_files_of_all_commands, is_code
 from minrl.sweeps.planning.trials import expand_to_trials, format_override
-from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.dependencies import find_module_dependencies
 from minrl.trainer.custom_code.loading import find_module_file, is_python_file_name
 from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
 from minrl.trainer.custom_code.trial_hashes import is_site_packages_or_stdlib
-from minrl.trainer.records.copy_rules import find_private_files, find_secret_files
 
 MAX_LISTED = 4
 MAX_DATA_BYTES = 10 * 2**20  # of a file that a command names; Ray limits the size of a job's folder

@@ -19,12 +19,12 @@ from rich.console import Console
 
 from minrl.core.errors import ConfigError, MachineError, did_you_mean
 from minrl.core.package import OWN
+from minrl.records.copy_rules import PRIVATE_VARIABLE
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.ray_tune.clusters.checks import check_reachable
 from minrl.sweeps.ray_tune.clusters.job_files import copy_sweep_files
 from minrl.sweeps.running.submitting import AUTHOR_VARIABLE, describe_author
-from minrl.trainer.records.copy_rules import PRIVATE_VARIABLE
-from minrl.trainer.records.environment import COMMIT_ENV_VAR, read_git_state
+from minrl.trainer.recording.environment import COMMIT_ENV_VAR, read_git_state
 
 EXCLUDED_FOLDERS = ("shipped", "notebooks")  # not needed by sweeps
 SWEEP_KEY, RUNS_DIR_KEY = "minrl.sweep", "minrl.runs_dir"  # metadata of a job

@@ -32,7 +32,7 @@ def inspect_this_node(file: str) -> dict[str, Any]:
             report["why"] = " ".join(str(error).split()) or type(error).__name__
     try:
         from minrl.core.gpus import read_visible_gpus
-        from minrl.trainer.records.environment import collect_environment
+        from minrl.trainer.recording.environment import collect_environment
     except ImportError as error:
         return {**report, "lacks": str(error.name)}
     gpus = read_visible_gpus({}).values()  # all of them, because Ray may hide the GPUs from a task that reserves none

@@ -10,6 +10,12 @@ from pathlib import Path
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json
 from minrl.core.terminal import with_progress_bar
+from minrl.records.abandoned import move_aside
+from minrl.records.backup import BACKUP_FILE
+from minrl.records.cached_folders import BASE_RESPONSES_DIR
+from minrl.records.checksums import find_checksum_mismatches
+from minrl.records.plan import PLAN_FILE, SUBMISSION_KEY, list_submission_files, read_intact_plan, write_plan
+from minrl.records.temporary_files import find_leftover_files, remove_temporary_path
 from minrl.sweeps.planning.submissions import find_corrupted_code, get_submission_file
 from minrl.sweeps.running.locks import is_sweep_running
 from minrl.sweeps.running.repair.faults import MOVED, FileFault, collect_faults, describe_loss
@@ -18,12 +24,6 @@ from minrl.sweeps.storage.shared_folder import WORKERS_DIR, SharedFolder
 from minrl.sweeps.storage.trial import BASES_DIR
 from minrl.sweeps.storage.trial_reuse import STAGING_PREFIX
 from minrl.trainer.custom_code.approved_hashes import ALLOWED_CODE_FILE
-from minrl.trainer.records.abandoned import move_aside
-from minrl.trainer.records.backup import BACKUP_FILE
-from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR
-from minrl.trainer.records.checksums import find_checksum_mismatches
-from minrl.trainer.records.plan import PLAN_FILE, SUBMISSION_KEY, list_submission_files, read_intact_plan, write_plan
-from minrl.trainer.records.temporary_files import find_leftover_files, remove_temporary_path
 
 _RUNNER_DIRS = (".leases", ".slurm", ".starts", WORKERS_DIR)
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from minrl.core.errors import ConfigError, DamagedError
-from minrl.trainer.records.abandoned import ABANDONED_DIR
+from minrl.records.abandoned import ABANDONED_DIR
 
 MOVED = f"it is moved to {ABANDONED_DIR}/"
 

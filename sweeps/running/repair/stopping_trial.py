@@ -10,6 +10,11 @@ from minrl.core.full_disk import skip_without_space
 from minrl.core.slurm import SlurmError
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated, pluralize
+from minrl.records.checksums import CHECKSUMS_FILE
+from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.records.owner import lock_trial_dir
+from minrl.records.reevaluation import delete_final_evaluation, keep_final_evaluation
+from minrl.records.stop_request import STOP_FILE, read_stop_request, request_stop
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_ledger
 from minrl.sweeps.running.locks import list_runner_folders
 from minrl.sweeps.storage.presence import stop_workers
@@ -24,11 +29,6 @@ from minrl.sweeps.storage.slurm_jobs import (
 )
 from minrl.sweeps.storage.stopping import STOP_FILE as RUNNER_STOP_FILE
 from minrl.sweeps.storage.stopping import add_stop_line
-from minrl.trainer.records.checksums import CHECKSUMS_FILE
-from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
-from minrl.trainer.records.owner import lock_trial_dir
-from minrl.trainer.records.reevaluation import delete_final_evaluation, keep_final_evaluation
-from minrl.trainer.records.stop_request import STOP_FILE, read_stop_request, request_stop
 
 
 def stop_sweeps(sweeps: Sequence[SharedFolder]) -> list[str]:

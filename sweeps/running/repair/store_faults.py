@@ -14,19 +14,19 @@ from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.files import find_free_path
 from minrl.core.keys import SINGLE
 from minrl.core.terminal import open_console, with_progress_bar
-from minrl.sweeps.running.repair.faults import FileFault
-from minrl.sweeps.running.repair.syncing import list_syncable_sweeps, list_trial_records, sync_to_mlflow
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.tracking.contents import read_mirror_file
-from minrl.trainer.records.tracking.database import has_older_schema, open_updated_copy
-from minrl.trainer.records.tracking.missing import UnsyncedData, find_unsynced_data
-from minrl.trainer.records.tracking.store import (
+from minrl.records.directory import TrialRecord
+from minrl.records.tracking.contents import read_mirror_file
+from minrl.records.tracking.database import has_older_schema, open_updated_copy
+from minrl.records.tracking.missing import UnsyncedData, find_unsynced_data
+from minrl.records.tracking.store import (
     DamagedStoreError,
     MlflowTarget,
     explain_store_errors,
     import_mlflow,
     prepare_mlflow_store,
 )
+from minrl.sweeps.running.repair.faults import FileFault
+from minrl.sweeps.running.repair.syncing import list_syncable_sweeps, list_trial_records, sync_to_mlflow
 
 
 def find_mlflow_faults(runs_dir: Path, tracking_uri: str | None) -> Iterator[FileFault]:

@@ -8,17 +8,16 @@ from pathlib import Path
 
 from minrl.core.errors import DamagedError
 from minrl.core.files import find_free_path, read_checksummed_json
-from minrl.sweeps.running.repair.faults import MOVED, FileFault, describe_loss
-from minrl.trainer.records.abandoned import move_aside
-from minrl.trainer.records.backup import read_backup
-from minrl.trainer.records.checksums import (
+from minrl.records.abandoned import move_aside
+from minrl.records.backup import read_backup
+from minrl.records.checksums import (
     CHECKSUMS_FILE,
     find_checksum_mismatches,
     find_zip_corruption,
     record_known_mismatch,
     write_checksums,
 )
-from minrl.trainer.records.directory import (
+from minrl.records.directory import (
     ORIGIN_FILE,
     ORIGIN_KEY,
     POLICIES_DIR,
@@ -27,11 +26,11 @@ from minrl.trainer.records.directory import (
     TrialRecord,
     list_saved_steps,
 )
-from minrl.trainer.records.earlier_ends import ENDS_DIR, MODEL_DIRS, list_earlier_end_steps
-from minrl.trainer.records.origin import Origin, write_origin
-from minrl.trainer.records.owner import lock_trial_dir, resolve_state
-from minrl.trainer.records.reevaluation import FINAL_EVAL_FILE
-from minrl.trainer.records.repair import (
+from minrl.records.earlier_ends import ENDS_DIR, MODEL_DIRS, list_earlier_end_steps
+from minrl.records.origin import Origin, write_origin
+from minrl.records.owner import lock_trial_dir, resolve_state
+from minrl.records.reevaluation import FINAL_EVAL_FILE
+from minrl.records.repair import (
     back_up_records,
     find_record_damage,
     find_restorable_records,
@@ -39,7 +38,8 @@ from minrl.trainer.records.repair import (
     read_status_despite_loss,
     restore_records,
 )
-from minrl.trainer.records.source import SOURCE_FILE
+from minrl.records.source import SOURCE_FILE
+from minrl.sweeps.running.repair.faults import MOVED, FileFault, describe_loss
 
 _NO_COPY = "it has no copy. The trial stays finished: restore the file from a backup, or use --retrain"
 

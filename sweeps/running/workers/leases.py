@@ -10,10 +10,10 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from enum import StrEnum
 
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.storage.presence import WorkerLiveness, WorkerMonitor
 from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.trainer.records.directory import TrialRecord
 
 LEASES_DIR = ".leases"  # in the sweep's folder
 LEASE_FILE = "lease.json"

@@ -19,6 +19,9 @@ from rich.console import Console
 from minrl.core.errors import DamagedError, MachineError
 from minrl.core.nonfatal import open_display, warn_on_error
 from minrl.core.values import pluralize
+from minrl.records.directory import CRASH_COUNT_KEY, EVALUATING_DIR, LifecycleState, TrialRecord, TrialStatus
+from minrl.records.origin_differences import read_open_edits, read_stale_caches
+from minrl.records.repair import read_status_despite_loss
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.planning.plan_changes import describe_edits
 from minrl.sweeps.planning.submissions import SUBMISSION_KEY, SubmissionRecord
@@ -54,9 +57,6 @@ from minrl.sweeps.storage.slurm_jobs import find_submitting_attempt, read_stop_t
 from minrl.sweeps.storage.stopping import StopRequest, add_stop_line
 from minrl.sweeps.storage.trial import STOP_OBJECT, has_base_model, upload_base_model
 from minrl.sweeps.storage.trial_reuse import copy_reusable_trials
-from minrl.trainer.records.directory import CRASH_COUNT_KEY, EVALUATING_DIR, LifecycleState, TrialRecord, TrialStatus
-from minrl.trainer.records.origin_differences import read_open_edits, read_stale_caches
-from minrl.trainer.records.repair import read_status_despite_loss
 from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY
 
 POLL_S = 0.5

@@ -18,9 +18,9 @@ from minrl.analysis.claims.claims_file import (
 from minrl.analysis.measures.endpoints import KEY_PATTERNS
 from minrl.analysis.runs.stores.history import matches_any_glob
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
+from minrl.config.preset_files import list_presets
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
-from minrl.trainer.config.preset_files import list_presets
 
 CONTENT = yaml.safe_load(CLAIMS_FILE.read_text())
 

@@ -6,7 +6,7 @@ import pytest
 
 from tests.conftest import Minrl
 
-DATA = Path(__file__).parents[2] / "extras" / "imports" / "data"
+DATA = Path(__file__).parents[2] / "analysis" / "imports" / "data"
 SCORES = str(DATA / "final_scores.csv")
 
 

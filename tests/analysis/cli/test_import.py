@@ -8,7 +8,7 @@ import pytest
 from minrl.api.opening import open_study
 from tests.conftest import Minrl
 
-DATA = Path(__file__).parents[2] / "extras" / "imports" / "data"
+DATA = Path(__file__).parents[2] / "analysis" / "imports" / "data"
 
 
 def test_a_study_is_found_by_its_name(minrl: Minrl, tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.notes import NoteKind
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.settings import list_ablation_pairs
-from minrl.trainer.records.result_versions import RESULTS_VERSION
+from minrl.records.result_versions import RESULTS_VERSION
 
 
 @pytest.fixture(scope="module")

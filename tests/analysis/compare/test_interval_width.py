@@ -17,8 +17,8 @@ from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.statistics.variance_components import VarianceComponents
 from minrl.core import keys
-from minrl.trainer.records.solve_counts import write_solve_counts
-from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
+from minrl.core.rollout import Group, Problem, Rollout, Verdict
+from minrl.records.solve_counts import write_solve_counts
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

@@ -13,8 +13,8 @@ from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.notes import NoteKind
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.analysis.statistics.sampling_noise import infer_num_responses
-from minrl.trainer.config import default_settings
-from minrl.trainer.config.measurement import SettingRole, classify_setting
+from minrl.config import default_settings
+from minrl.config.measurement import SettingRole, classify_setting
 from tests.analysis.compare.test_conditions import table
 
 

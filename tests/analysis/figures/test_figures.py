@@ -19,8 +19,8 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.replicates import format_seed_ranges
+from minrl.config.preset_files import list_presets
 from minrl.core import keys
-from minrl.trainer.config.preset_files import list_presets
 from tests.analysis.figures.percent import expected_points
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from minrl.analysis.figures.paper import (
     read_digitised_curves,
     read_paper_table_1,
 )
-from minrl.trainer.config.preset_files import list_presets
+from minrl.config.preset_files import list_presets
 
 
 def test_table_1_is_in_shares_and_its_average_is_the_mean_of_its_sets() -> None:

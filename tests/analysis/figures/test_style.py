@@ -10,7 +10,7 @@ import pytest
 
 from minrl.analysis.figures.html_templates import render_template
 from minrl.analysis.figures.style import assign_series_styles
-from minrl.trainer.config.preset_files import list_presets
+from minrl.config.preset_files import list_presets
 
 # Machado, Oliveira and Fernandes (2009), severity 1: what is left of linear RGB without one kind of cone.
 CONES = {

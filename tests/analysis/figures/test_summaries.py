@@ -17,8 +17,8 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.replicates import BASE_SEED
+from minrl.config.preset_files import list_presets
 from minrl.core import keys
-from minrl.trainer.config.preset_files import list_presets
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

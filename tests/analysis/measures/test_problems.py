@@ -6,6 +6,7 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
+from minrl.analysis.imports.writing import write_imported_study
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, with_benchmark_mean
 from minrl.analysis.measures.endpoints import FINAL_PREFIX, HELD_OUT_PREFIX, PASS_PREFIX
 from minrl.analysis.measures.problems import ProblemResults
@@ -15,10 +16,9 @@ from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.untrained import add_untrained_variant
-from minrl.extras.imports.writing import write_imported_study
 from tests.analysis.conftest import Store
-from tests.extras.imports.reading import read
-from tests.extras.imports.test_layouts import csv, lines, write
+from tests.analysis.imports.reading import read
+from tests.analysis.imports.test_layouts import csv, lines, write
 
 SOLVED = {"grpo": [n % 2 for n in range(24)], "dapo": [int(n % 3 > 0) for n in range(24)]}
 GRPO, DAPO = "grpo, seed 0", "dapo, seed 0"

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from minrl import open_study
+from minrl.config.required_passes import count_scored_problems
 from minrl.core import keys
-from minrl.trainer.config.required_passes import count_scored_problems
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.reevaluation import read_all_metric_lines
+from minrl.records.directory import TrialRecord
+from minrl.records.reevaluation import read_all_metric_lines
 from tests.analysis.publication.reading import Page
 from tests.conftest import Minrl
 from tests.written_sweep import write_sweep

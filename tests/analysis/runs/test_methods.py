@@ -14,11 +14,11 @@ from minrl.analysis.runs.method_settings import (
 )
 from minrl.analysis.runs.methods import MethodMatches, find_methods, match_configs
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
+from minrl.config import default_settings
+from minrl.config.compose import compose, flatten_config
+from minrl.config.preset_files import precompose_algorithms
 from minrl.core.values import read_yaml
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
-from minrl.trainer.config import default_settings
-from minrl.trainer.config.compose import compose, flatten_config
-from minrl.trainer.config.preset_files import precompose_algorithms
 from tests.analysis.simulated_sweeps import plan_runs
 
 GRPO, RAFTPP, REINFORCE = ["algorithm=grpo"], ["algorithm=raftpp"], ["algorithm=reinforce"]

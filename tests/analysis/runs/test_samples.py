@@ -14,7 +14,7 @@ from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.samples import SAMPLES_FOLDER, read_samples
 from minrl.analysis.runs.step_tables import list_recorded_steps
 from minrl.core.errors import ConfigError
-from minrl.trainer.records.samples import SampleRow, write_samples
+from minrl.records.samples import SampleRow, write_samples
 from tests.analysis.conftest import made_up
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from minrl.analysis.runs.settings import (
     list_differing_settings,
     select_studied_settings,
 )
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Planted

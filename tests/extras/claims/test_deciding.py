@@ -9,10 +9,10 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.extras.claims.deciding import plan_interim_seed_counts
+from minrl.records.directory import MetricLine, TrialRecord
+from minrl.records.reevaluation import clear_named_evaluation, write_final_evaluation
 from minrl.sweeps.running.job import TrialJob
 from minrl.trainer.evaluation.size import EvaluationSize
-from minrl.trainer.records.directory import MetricLine, TrialRecord
-from minrl.trainer.records.reevaluation import clear_named_evaluation, write_final_evaluation
 from tests.sweeps.without_ray import recorded, run_jobs
 
 WriteSpec = Callable[..., Path]

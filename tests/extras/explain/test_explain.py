@@ -11,6 +11,9 @@ import torch
 
 from minrl import ConfigError, open_study
 from minrl.analysis.runs.explanation import ALL_RESPONSES, ENTROPY, LENGTH, UpdateSimilarity, read_explanation
+from minrl.config.choices import Reward
+from minrl.config.compose import compose
+from minrl.core.rollout import Group, Verdict
 from minrl.core.seeds import derive_seed
 from minrl.extras.explain import estimates
 from minrl.extras.explain.batches import BatchGradients, VariantGradients, classify_responses
@@ -23,13 +26,10 @@ from minrl.extras.explain.run import (
 )
 from minrl.extras.explain.source import SourceCheckpoint
 from minrl.extras.explain.variants import list_unobservable_differences
+from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
-from minrl.trainer.config.choices import Reward
-from minrl.trainer.config.compose import compose
 from minrl.trainer.models.lora import trainable_parameters
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.rollout import Group, Verdict
 from minrl.trainer.trial.run import run_trial
 from tests.trainer.conftest import TINY
 

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from minrl.config.compose import compose
 from minrl.core.host import HostMemory
 from minrl.extras.rehearsal import process
 from minrl.extras.rehearsal.less_memory import RETRY_DIVISORS, suggest_memory_savings
@@ -17,7 +18,6 @@ from minrl.extras.rehearsal.run import _describe_memory_shortage, _find_memory_f
 from minrl.extras.rehearsal.totals import extrapolate_trial_seconds
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import expand_to_trials
-from minrl.trainer.config.compose import compose
 from minrl.trainer.trial.rehearsal.job import ExhaustedMemory, classify_out_of_memory
 from tests.small_model import small_settings, sums, write_model, write_rows
 from tests.sweeps.broken_displays import break_estimates_and_displays

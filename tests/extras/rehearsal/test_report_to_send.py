@@ -3,9 +3,9 @@
 import json
 from dataclasses import replace
 
+from minrl.config.compose import compose, flatten_config
 from minrl.extras.rehearsal.report import write_rehearsal_report
 from minrl.extras.rehearsal.results import Failure, Rehearsal, RehearsedTrial
-from minrl.trainer.config.compose import compose, flatten_config
 
 SECRET = "90817263"  # no pattern would find it
 

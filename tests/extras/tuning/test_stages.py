@@ -6,14 +6,14 @@ import pytest
 
 from minrl.analysis.compare.best_values import BestValues, VariantChoice
 from minrl.analysis.measures.endpoints import get_endpoint
+from minrl.config.trunks import list_trunks_recursively
 from minrl.extras.tuning import search
 from minrl.extras.tuning.grid import build_tuning_grid
 from minrl.extras.tuning.stages import find_best_cell_given_parents, find_parent_variants
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.planning.trials import expand_to_trials
-from minrl.trainer.config.trunks import list_trunks_recursively
-from minrl.trainer.records.directory import TrialRecord
 
 VARIANTS = {
     "leaf": ["algorithm=reinforce", "trainer.start_from=fork@2"],

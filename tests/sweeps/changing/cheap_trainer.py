@@ -17,17 +17,17 @@ import yaml
 
 from minrl.core.code_copy import read_from_copy
 from minrl.core.copy_importer import CopyImporter
+from minrl.records.directory import MODEL_HASH_KEY, LifecycleState, TrialRecord, TrialStatus
+from minrl.records.owner import lock_trial_dir, run_heartbeat
+from minrl.records.result_versions import RESULTS_VERSION
 from minrl.sweeps.file.spec import SPECS_DIR
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.running.job import ERROR_KEY, TrialRunner
 from minrl.trainer.custom_code.loading import import_custom_object
 from minrl.trainer.evaluation.size import final_evaluation_size
-from minrl.trainer.records.directory import MODEL_HASH_KEY, LifecycleState, TrialRecord, TrialStatus
-from minrl.trainer.records.input_hashes import clear_hash_caches, input_hashes_entry
-from minrl.trainer.records.origin_recorder import OriginRecorder
-from minrl.trainer.records.owner import lock_trial_dir, run_heartbeat
-from minrl.trainer.records.result_versions import RESULTS_VERSION
-from minrl.trainer.records.resuming import update_record_for_resume
+from minrl.trainer.recording.input_hashes import clear_hash_caches, input_hashes_entry
+from minrl.trainer.recording.origin_recorder import OriginRecorder
+from minrl.trainer.recording.resuming import update_record_for_resume
 from tests.in_process import run_minrl
 from tests.sweeps.conftest import ROOT
 from tests.sweeps.without_ray import NoBases, run_jobs

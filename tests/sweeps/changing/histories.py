@@ -13,9 +13,9 @@ from dataclasses import dataclass, replace
 
 import yaml
 
+from minrl.records.directory import MetricLine
+from minrl.records.reevaluation import write_final_metrics
 from minrl.trainer.custom_code.loading import import_custom_object
-from minrl.trainer.records.directory import MetricLine
-from minrl.trainer.records.reevaluation import write_final_metrics
 from tests.sweeps.changing.cheap_trainer import Killed, Study
 
 # Names that look like those of secrets, outputs, notes, standard modules, or each other.

@@ -10,10 +10,10 @@ import sys
 
 import yaml
 
+from minrl.records.directory import MetricLine
+from minrl.records.reevaluation import clear_named_evaluation, write_final_metrics
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.trainer.evaluation.size import EvaluationSize
-from minrl.trainer.records.directory import MetricLine
-from minrl.trainer.records.reevaluation import clear_named_evaluation, write_final_metrics
 from tests.sweeps.changing.cheap_trainer import Study, compute_accuracy
 
 PACKAGE, CONFIG, DATA, UNUSED = "src/mylab/marking.py", "conf/marking.yaml", "data/extra.jsonl", "src/mylab/plots.py"

@@ -5,11 +5,11 @@ import shutil
 
 import pytest
 
+from minrl.config import ProgramConfig, TrialConfig
+from minrl.config.compose import compose
 from minrl.sweeps.planning.code import list_code_files, run_from_copy
-from minrl.trainer.config import ProgramConfig, TrialConfig
-from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.loading import import_custom_object
-from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from tests.in_process import own_modules
 
 

@@ -12,7 +12,7 @@ from collections import Counter
 import pytest
 
 from minrl import open_study
-from minrl.trainer.records.used_files import UsedFiles
+from minrl.trainer.recording.used_files import UsedFiles
 from tests.sweeps.changing.histories import DATA_FILES, HELPER, VALUES, EditedProject, User, compute_score
 
 NUM_ROUNDS = 4  # of edits, each with a submission
@@ -118,8 +118,8 @@ def test_the_histories_notice_a_setting_that_is_taken_for_a_secret(tmp_path, mon
             return value
         return {key: "MASKED" if "_" in key and item in VALUES else mask_by_name(item) for key, item in value.items()}
 
-    monkeypatch.setattr("minrl.trainer.records.recipes._masked_sections", {})
-    monkeypatch.setattr("minrl.trainer.records.recipes.mask_certain_secrets", mask_by_name)
+    monkeypatch.setattr("minrl.trainer.recording.recipes._masked_sections", {})
+    monkeypatch.setattr("minrl.trainer.recording.recipes.mask_certain_secrets", mask_by_name)
     play_until_a_fault_shows(tmp_path, monkeypatch, has_custom_trainer, ["value"])
 
 

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from minrl.trainer.records.directory import TrialRecord
+from minrl.records.directory import TrialRecord
 from tests.sweeps.changing.shell_study import ShellStudy
 
 pytestmark = pytest.mark.long  # these tests start programs

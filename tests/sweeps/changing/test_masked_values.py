@@ -10,17 +10,17 @@ import pytest
 import yaml
 
 from minrl.api.reevaluating import build_named_evaluation
+from minrl.config.compose import compose
 from minrl.core.private_hash import KEY_VARIABLE
+from minrl.records.directory import TrialRecord
+from minrl.records.masked_copies import mask_environment, mask_plan, read_masked_file
+from minrl.records.plan import read_plan
+from minrl.records.source import TrialSource, list_private_files, write_trial_source
+from minrl.records.tracking import contents
+from minrl.records.tracking.contents import list_artifact_files, read_run_params, read_run_tags
 from minrl.sweeps.planning.ledger import TrialState
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.masked_copies import mask_environment, mask_plan, read_masked_file
-from minrl.trainer.records.plan import read_plan
-from minrl.trainer.records.resuming import update_record_for_resume
-from minrl.trainer.records.source import TrialSource, list_private_files, write_trial_source
-from minrl.trainer.records.tracking import contents
-from minrl.trainer.records.tracking.contents import list_artifact_files, read_run_params, read_run_tags
-from minrl.trainer.records.trial_ids import base_model_hash
+from minrl.trainer.recording.resuming import update_record_for_resume
+from minrl.trainer.recording.trial_ids import base_model_hash
 from tests.sweeps.changing.project import Project
 
 JUDGE = "def grade(response, answer, api_key='', judge_token=''):\n    return 0.0\n"
@@ -200,7 +200,7 @@ def test_it_is_also_trained_again_if_its_record_got_the_new_value(project, monke
 def test_a_sweep_resumes_although_its_folders_would_now_get_other_names(project, monkeypatch):
     project.axes = {"secret": ["apple", "pear"]}
     with monkeypatch.context() as patch:
-        patch.setattr("minrl.trainer.records.directory.drop_mask_hashes", str)
+        patch.setattr("minrl.records.directory.drop_mask_hashes", str)
         project.submit()
     assert "0 to run" in project.minrl("sweep", "week", "--offline", "--allow-command")
     assert not re.search(r"MASKED-\w+-seed", json.dumps(mask_plan(read_plan(project.sweep_dir))))

@@ -10,10 +10,10 @@ from mlflow import MlflowClient
 
 from minrl.analysis.compare.brief import Brief
 from minrl.core import keys
+from minrl.records.tracking.store import search_runs_by_tags
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.running.mlflow_run import finish_mlflow_sweep_run, open_sweep_run
 from minrl.sweeps.running.queue import JobQueue
-from minrl.trainer.records.tracking.store import search_runs_by_tags
 from tests.in_process import run_minrl
 from tests.sweeps.changing.cheap_trainer import Study
 

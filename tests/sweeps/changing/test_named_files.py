@@ -6,9 +6,9 @@ import sys
 
 import pytest
 
-from minrl.trainer.records.directory import PROGRAM_KEY, TrialRecord
-from minrl.trainer.records.file_changes import WATCHED_KEY
-from minrl.trainer.records.source import list_private_files
+from minrl.records.directory import PROGRAM_KEY, TrialRecord
+from minrl.records.file_changes import WATCHED_KEY
+from minrl.records.source import list_private_files
 from tests.sweeps.changing.cheap_trainer import Study
 from tests.sweeps.changing.shell_study import COMMAND, TRAIN, ShellStudy
 

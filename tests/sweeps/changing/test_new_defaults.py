@@ -3,8 +3,8 @@
 import pytest
 from omegaconf import OmegaConf
 
-from minrl.trainer.config import compose as composing
-from minrl.trainer.records.directory import TrialRecord
+from minrl.config import compose as composing
+from minrl.records.directory import TrialRecord
 from tests.sweeps.changing.cheap_trainer import Study
 
 
@@ -19,7 +19,7 @@ def finished(tmp_path, monkeypatch):
     compose_presets = composing.compose_presets
     later = {"optim": {"lr": 0.5}, "algorithm": {"clip_ratio_high": 0.3}, "engine": {"micro_batch_tokens": 512}}
     monkeypatch.setattr(composing, "compose_presets", lambda choices: OmegaConf.merge(compose_presets(choices), later))
-    monkeypatch.setattr("minrl.trainer.records.trial_ids.hash_recipe", lambda recipe: repr(recipe.settings))
+    monkeypatch.setattr("minrl.trainer.recording.trial_ids.hash_recipe", lambda recipe: repr(recipe.settings))
     return study
 
 

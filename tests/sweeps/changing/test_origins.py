@@ -11,15 +11,15 @@ from mlflow import MlflowClient
 
 from minrl import open_study
 from minrl.core import keys
+from minrl.records.origin import read_origin
 from minrl.sweeps.other_trainers import command_origin
 from minrl.sweeps.progress.conclusion import print_sweep_summary
-from minrl.trainer.records import origin_recorder
-from minrl.trainer.records.origin import read_origin
+from minrl.trainer.recording import origin_recorder
 from tests.mock_gpus import MockGpus
 from tests.sweeps.changing.project import CONFIG, DATA, PACKAGE, UNUSED, Project
 
 TASK = """
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
 from minrl.trainer.tasks.arithmetic import ArithmeticTask
 
 class Sums(ArithmeticTask):

@@ -9,9 +9,9 @@ from contextlib import suppress
 
 import pytest
 
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.running.locks import read_lock_holder
-from minrl.trainer.records.directory import TrialRecord
 from tests.sweeps.without_ray import train_here
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]

@@ -2,10 +2,10 @@
 
 import pytest
 
+from minrl.records.directory import MetricLine
+from minrl.records.reevaluation import clear_named_evaluation, write_final_metrics
 from minrl.trainer.custom_code.loading import import_custom_object
 from minrl.trainer.evaluation.size import EvaluationSize
-from minrl.trainer.records.directory import MetricLine
-from minrl.trainer.records.reevaluation import clear_named_evaluation, write_final_metrics
 from tests.sweeps.changing.cheap_trainer import Study
 
 REWARD = "from grades import GRADE\n\ndef grade(response):\n    return GRADE\n"

@@ -10,7 +10,7 @@ from contextlib import suppress
 
 import pytest
 
-from minrl.trainer.records.directory import TrialRecord
+from minrl.records.directory import TrialRecord
 from tests.sweeps.changing.cheap_trainer import ACCURACY, Killed, Study, compute_accuracy
 
 NUM_ACTIONS = 8

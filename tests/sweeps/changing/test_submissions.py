@@ -4,8 +4,8 @@ import subprocess
 
 import pytest
 
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.planning.submissions import read_submissions
-from minrl.trainer.records.directory import TrialRecord
 from tests.sweeps.changing.cheap_trainer import Study
 
 

@@ -2,9 +2,9 @@
 
 import pytest
 
+from minrl.config.compose import compose
 from minrl.sweeps.file.changes import select_variants
 from minrl.sweeps.file.spec import SweepSpec, load_spec
-from minrl.trainer.config.compose import compose
 
 REWARD = "task.reward=statistics:mean"
 

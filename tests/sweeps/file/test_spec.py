@@ -9,11 +9,11 @@ import pytest
 import yaml
 
 import minrl
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import parse_seeds
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import build_plan_entries, expand_to_trials, find_differing_settings, format_override
-from minrl.trainer.config.compose import compose
 
 GOOD = """\
 name: small

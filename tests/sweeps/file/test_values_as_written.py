@@ -5,12 +5,12 @@ from pathlib import Path
 import pytest
 import yaml
 
+from minrl.config import TrialConfig
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.overrides import format_override_value
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.file.writing import SweepDumper
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import compose
 
 KEY = "task.reward_params.x"
 

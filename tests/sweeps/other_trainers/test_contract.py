@@ -16,6 +16,10 @@ import pytest
 
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core.errors import ConfigError, RankDiedError
+from minrl.records.directory import PROGRAM_KEY, LifecycleState, TrialRecord
+from minrl.records.reevaluation import read_final_metrics
+from minrl.records.repair import find_record_damage
+from minrl.records.tracking.store import MlflowTarget
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.other_trainers import guard, run
 from minrl.sweeps.other_trainers.run import run_custom_trainer
@@ -23,10 +27,6 @@ from minrl.sweeps.planning.commands import format_training_command
 from minrl.sweeps.planning.ledger import read_trial_rows
 from minrl.sweeps.planning.trials import build_plan_entries, expand_to_trials
 from minrl.sweeps.running.submission import Submission, plan_sweep
-from minrl.trainer.records.directory import PROGRAM_KEY, LifecycleState, TrialRecord
-from minrl.trainer.records.reevaluation import read_final_metrics
-from minrl.trainer.records.repair import find_record_damage
-from minrl.trainer.records.tracking.store import MlflowTarget
 from tests.mock_gpus import MockGpus
 
 pytestmark = pytest.mark.long  # these tests start programs
@@ -362,7 +362,7 @@ def test_a_resume_replaces_the_steps_that_it_trains_again(tmp_path, folder, empt
 
 
 def test_mlflow_has_no_abandoned_steps(tmp_path):
-    from minrl.trainer.records.tracking.store import connect_to_mlflow, prepare_mlflow_store
+    from minrl.records.tracking.store import connect_to_mlflow, prepare_mlflow_store
 
     uri = f"sqlite:///{tmp_path}/mlflow.db"
     prepare_mlflow_store(uri)

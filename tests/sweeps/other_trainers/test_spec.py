@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 import yaml
 
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import expand_to_trials, find_differing_settings
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records.input_hashes import check_inputs_unchanged, hash_trial_inputs
+from minrl.trainer.recording.input_hashes import check_inputs_unchanged, hash_trial_inputs
 
 COMMAND = "python train.py --loss {loss} --seed {seed} --out {dir}"
 

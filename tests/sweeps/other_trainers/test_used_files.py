@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
+from minrl.config import ProgramConfig, TrialConfig
+from minrl.core.file_versions import read_file_version
+from minrl.records.directory import TrialIdentity, TrialRecord
+from minrl.records.origin import Origin, read_origin, start_histories
+from minrl.records.origin_differences import TrialOrigin, find_origin_differences
 from minrl.sweeps.other_trainers.command_origin import WATCH_VARIABLE, CommandOrigin
 from minrl.sweeps.other_trainers.process import start_guarded_command
-from minrl.trainer.config import ProgramConfig, TrialConfig
-from minrl.trainer.custom_code.file_versions import read_file_version
-from minrl.trainer.records import used_files
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.origin import Origin, read_origin, start_histories
-from minrl.trainer.records.origin_differences import TrialOrigin, find_origin_differences
+from minrl.trainer.recording import used_files
 
 PYTHON = f"{sys.executable} -S"
 

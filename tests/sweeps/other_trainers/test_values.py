@@ -12,12 +12,12 @@ from minrl.analysis.runs.settings import list_ablation_pairs
 from minrl.analysis.runs.slices import parse_assignments, select_by_settings
 from minrl.analysis.runs.source import open_source
 from minrl.core.errors import ConfigError
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, load_spec
 from minrl.sweeps.other_trainers.consent import require_command_consent
 from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials, find_differing_settings
-from minrl.trainer.records.directory import TrialRecord
+from tests.config.test_external_trainer import odd_values
 from tests.in_process import run_minrl
-from tests.trainer.config.test_external_trainer import odd_values
 
 COMMAND = "train {seed} {x}"
 WAYS = ("variants: {a: {x: VALUE}}", "variants: {a: }\noverrides: {x: VALUE}", "variants: {a: }\naxes: {x: [VALUE]}")

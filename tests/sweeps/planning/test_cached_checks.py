@@ -7,12 +7,12 @@ import sys
 
 import pytest
 
-from minrl.trainer.config import check_cache
-from minrl.trainer.config.check_cache import run_cached_check
-from minrl.trainer.config.compose import compose
+from minrl.config import check_cache
+from minrl.config.check_cache import run_cached_check
+from minrl.config.compose import compose
+from minrl.core.rollout import Problem
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.data.check import check_data
-from minrl.trainer.rollout import Problem
 from tests.sweeps.conftest import SECOND_LONG, command_environment
 
 SETTINGS = [setting for setting in SECOND_LONG if not setting.startswith("model.")]

@@ -13,6 +13,9 @@ from typing import Any
 import pytest
 
 from minrl.core import keys
+from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.records.owner import HEARTBEAT_FILE, lock_trial_dir, read_current_phase, run_heartbeat
+from minrl.records.result_versions import RESULTS_VERSION
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning import ledger
 from minrl.sweeps.planning.ledger import (
@@ -33,9 +36,6 @@ from minrl.sweeps.planning.trials import (
 )
 from minrl.sweeps.progress.table import format_state_counts
 from minrl.sweeps.running.repair.leftovers import describe_resumed_trials
-from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
-from minrl.trainer.records.owner import HEARTBEAT_FILE, lock_trial_dir, read_current_phase, run_heartbeat
-from minrl.trainer.records.result_versions import RESULTS_VERSION
 
 SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorithm=grpo",)}, seeds=(0, 1))
 

@@ -8,14 +8,14 @@ import pytest
 import yaml
 
 import minrl
+from minrl.config import TrialConfig
+from minrl.config.compose import compose
+from minrl.config.evaluation import count_final_responses
+from minrl.config.preset_files import list_presets
 from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.sweeps.planning.estimate.totals import forecast_sweep_totals
 from minrl.sweeps.planning.trials import expand_to_trials
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.evaluation import count_final_responses
-from minrl.trainer.config.preset_files import list_presets
 from minrl.trainer.trial.forecast.compute_time import (
     count_eval_problems,
     count_planned_evaluations,

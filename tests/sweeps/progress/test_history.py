@@ -8,12 +8,12 @@ import pytest
 import yaml
 
 from minrl.core.errors import ConfigError
+from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.records.result_versions import RESULTS_VERSION
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import TrialState
 from minrl.sweeps.planning.trials import PLAN_FILE, build_plan, expand_to_trials, write_plan
 from minrl.sweeps.progress.history import NOTES_FILE, add_note, list_submitted_sweeps, read_notes
-from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
-from minrl.trainer.records.result_versions import RESULTS_VERSION
 
 
 @pytest.fixture

@@ -13,17 +13,12 @@ from minrl.analysis.compare.brief import describe_means
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.runs.source import open_sources
 from minrl.api.status import print_archive_status, print_sweep_status
+from minrl.config.compose import compose
 from minrl.core.files import write_checksummed_json
 from minrl.core.run_score import ACCURACY
 from minrl.dashboards.documents import build_document
 from minrl.dashboards.documents.session import DashboardSession
-from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.sweeps.progress.imported import build_archive_trial_rows
-from minrl.sweeps.progress.sweep_result import build_sweep_summary_table, describe_sweep
-from minrl.sweeps.progress.variant_scores import LATE_NOTE, measure_variant_scores
-from minrl.sweeps.progress.views import SweepProgress, make_progress_view
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import (
+from minrl.records.directory import (
     AVERAGED_POLICY_DIR,
     LifecycleState,
     MetricLine,
@@ -31,8 +26,13 @@ from minrl.trainer.records.directory import (
     TrialRecord,
     TrialStatus,
 )
-from minrl.trainer.records.plan import PLAN_FILE
-from minrl.trainer.records.reevaluation import read_all_metric_lines, write_final_metrics
+from minrl.records.plan import PLAN_FILE
+from minrl.records.reevaluation import read_all_metric_lines, write_final_metrics
+from minrl.sweeps.planning.ledger import TrialState, read_ledger
+from minrl.sweeps.progress.imported import build_archive_trial_rows
+from minrl.sweeps.progress.sweep_result import build_sweep_summary_table, describe_sweep
+from minrl.sweeps.progress.variant_scores import LATE_NOTE, measure_variant_scores
+from minrl.sweeps.progress.views import SweepProgress, make_progress_view
 from minrl.trainer.trial.display.progress import format_trial_summary
 
 STEPS = 12  # the curve ends at 32%, and its last quarter has the mean 31%

@@ -13,6 +13,7 @@ from minrl.analysis.compare.best_values import measure_gains
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.runs.source import open_sources
 from minrl.api.status import print_archive_status, print_sweep_status
+from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_checksummed_json
@@ -20,14 +21,13 @@ from minrl.core.run_score import ACCURACY, MEAN_SCORE, choose_measure
 from minrl.dashboards.documents import build_document
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.extras.gate.baselines import save_baseline
+from minrl.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.plan import PLAN_FILE
+from minrl.records.reevaluation import read_all_metric_lines, write_final_metrics
+from minrl.records.tracking.contents import read_trial_score
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.progress.mlflow_summary import build_mlflow_summary
 from minrl.sweeps.progress.sweep_result import build_sweep_summary_table, describe_sweep
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
-from minrl.trainer.records.plan import PLAN_FILE
-from minrl.trainer.records.reevaluation import read_all_metric_lines, write_final_metrics
-from minrl.trainer.records.tracking.contents import read_trial_score
 from minrl.trainer.trial.display.no_signal import find_no_signal_warnings
 from minrl.trainer.trial.display.progress import format_step_line, format_trial_summary
 

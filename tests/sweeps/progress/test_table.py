@@ -10,7 +10,9 @@ from rich.console import Console
 
 from minrl.analysis.compare.brief import Brief
 from minrl.analysis.compare.result_table import ResultCell, ResultColumn, ResultRow
+from minrl.config.compose import compose
 from minrl.core import keys
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.sweep_result import build_sweep_summary_table
 from minrl.sweeps.progress.table import (
@@ -20,8 +22,6 @@ from minrl.sweeps.progress.table import (
     print_differing_settings,
 )
 from minrl.sweeps.progress.views import SweepProgress, load_progress_timing, make_progress_view
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 
 ROW = TrialRow("grpo", 0, {}, "id", Path("runs/mine/grpo"), TrialState.running, 3, 80)
 

@@ -11,10 +11,10 @@ from mlflow import MlflowClient
 
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
+from minrl.records.directory import LifecycleState, TrialRecord
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.sweeps.running.job import TrialJob
 from minrl.sweeps.storage.stopping import STOP_FILE, is_sweep_stop_requested
-from minrl.trainer.records.directory import LifecycleState, TrialRecord
 from tests.sweeps.without_ray import recorded, run_jobs
 
 GRPO = {"grpo": ["algorithm=grpo"]}

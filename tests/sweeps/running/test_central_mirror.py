@@ -9,13 +9,13 @@ import pytest
 from mlflow import MlflowClient
 from mlflow.entities import Run
 
+from minrl.config.compose import compose
 from minrl.core import keys
+from minrl.records.directory import MIRROR_FILE, LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.reevaluation import write_final_metrics
+from minrl.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from minrl.sweeps.running import central_mirror
 from minrl.sweeps.running.central_mirror import mirror_trials_to_mlflow
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import MIRROR_FILE, LifecycleState, TrialIdentity, TrialRecord, TrialStatus
-from minrl.trainer.records.reevaluation import write_final_metrics
-from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
 
 
 def wait_for(client: MlflowClient, points: int) -> Run:

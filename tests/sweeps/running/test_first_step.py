@@ -2,11 +2,11 @@
 
 import pytest
 
+from minrl.records.directory import LifecycleState, TrialStatus
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.sweeps.running import job as job_module
 from minrl.sweeps.running.job import ERROR_KEY, TrialJob, TrialRunner
-from minrl.trainer.records.directory import LifecycleState, TrialStatus
 
 
 @pytest.mark.parametrize(("steps", "has_stepped"), [([], False), ([0], False), ([0, 1], True), ([6], True)])

@@ -5,6 +5,8 @@ import re
 import pytest
 import torch
 
+from minrl.config.accelerators import find_named_accelerator
+from minrl.config.compose import compose
 from minrl.core.errors import MissingError
 from minrl.core.host import HostMemory
 from minrl.core.machine_check import GIB
@@ -12,8 +14,6 @@ from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.sweeps.ray_tune.clusters.checks import _check_gpu_memory
 from minrl.sweeps.running import sweep_checks
-from minrl.trainer.config.accelerators import find_named_accelerator
-from minrl.trainer.config.compose import compose
 from minrl.trainer.trial import machine_needs
 from minrl.trainer.trial.forecast.estimate import estimate_gpu_memory_share
 from minrl.trainer.trial.forecast.memory_fit import AvailableGpus, find_gpu_misfit

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 import torch
 
+from minrl.config.compose import compose
 from minrl.core import machine_check
 from minrl.core.host import HostMemory
 from minrl.core.machine_check import GIB
@@ -15,7 +16,6 @@ from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.running import sweep_checks
 from minrl.sweeps.running.submission import Submission, plan_sweep
 from minrl.sweeps.running.sweep_checks import find_machine_problems
-from minrl.trainer.config.compose import compose
 from minrl.trainer.trial import machine_needs
 from minrl.trainer.trial.machine_needs import (
     Workload,

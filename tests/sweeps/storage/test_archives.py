@@ -9,8 +9,8 @@ import pytest
 
 from minrl.analysis.runs.archive import read_archive, read_extra_table
 from minrl.analysis.runs.archive_writer import write_archive
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.trainer.records.directory import TrialRecord
 from tests.sweeps.conftest import SECOND_LONG
 
 pytestmark = [pytest.mark.long, pytest.mark.usefixtures("store_of_runs")]

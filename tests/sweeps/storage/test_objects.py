@@ -13,12 +13,12 @@ import pytest
 from fsspec.implementations.local import LocalFileSystem
 
 from minrl.core.errors import ConfigError, MachineError
+from minrl.records.stop_request import read_stop_request, request_stop
 from minrl.sweeps.storage import objects as module
 from minrl.sweeps.storage import trial as trial_storage
 from minrl.sweeps.storage.objects import BackgroundUploader, ObjectStorage, SyncedFolder
 from minrl.sweeps.storage.stopping import STOP_FILE
 from minrl.sweeps.storage.sync import StorageSync
-from minrl.trainer.records.stop_request import read_stop_request, request_stop
 from tests.sweeps.object_store import BUCKET, Store, object_store
 
 

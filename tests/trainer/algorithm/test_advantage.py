@@ -14,12 +14,12 @@ from functools import cache
 import pytest
 import torch
 
+from minrl.config import AlgorithmConfig
+from minrl.config.compose import compose
+from minrl.config.preset_files import list_presets, precompose_algorithms
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Group, Verdict
 from minrl.trainer.algorithm.advantage import GroupAdvantages, compute_advantages
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.preset_files import list_presets, precompose_algorithms
-from minrl.trainer.rollout import Group, Verdict
 
 MakeGroup = Callable[..., Group]
 REJECTED = None

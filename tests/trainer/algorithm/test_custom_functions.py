@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from minrl.config import AlgorithmConfig
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Group
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.smoke_test import check_custom_functions, learns_without_advantage
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config.compose import compose
-from minrl.trainer.rollout import Group
 
 MakeGroup = Callable[..., Group]
 

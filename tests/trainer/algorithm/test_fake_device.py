@@ -10,18 +10,18 @@ import torch
 from torch.nn.utils.rnn import pad_sequence
 from torch.utils.checkpoint import checkpoint
 
+from minrl.config import TrialConfig
+from minrl.config.preset_files import list_presets, precompose_algorithms
 from minrl.core import keys
+from minrl.core.rollout import Verdict
+from minrl.records.directory import TrialIdentity
 from minrl.trainer.algorithm.fake_device import FakeDeviceMode
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.preset_files import list_presets, precompose_algorithms
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.loop import train_step
 from minrl.trainer.models import logprobs, tree_attention
-from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.records.directory import TrialIdentity
-from minrl.trainer.rollout import Verdict
+from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.trial import build
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.run import run_trial

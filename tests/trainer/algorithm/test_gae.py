@@ -11,18 +11,18 @@ import pytest
 import torch
 from torch import Tensor
 
+from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
+from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DivergedError
+from minrl.core.rollout import Group, Scores
 from minrl.trainer.algorithm.advantage import GroupAdvantages, TokenAdvantages, compute_advantages
 from minrl.trainer.algorithm.gae import add_gae_advantages, compute_gae, compute_value_loss, explained_variance
 from minrl.trainer.algorithm.mini_batches import MiniBatch, split_into_mini_batches
-from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
-from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.collate import collate_rollouts
 from minrl.trainer.models.value_model import Critic
-from minrl.trainer.rollout import Group, Scores
 from minrl.trainer.step.rollout_metrics import compute_advantage_metrics
 
 MakeGroup = Callable[..., Group]

@@ -6,13 +6,13 @@ from dataclasses import replace
 import pytest
 import torch
 
+from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Group, Scores
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.gae import add_gae_advantages
 from minrl.trainer.algorithm.kl_reward import compute_kl_penalties
-from minrl.trainer.config.compose import compose
-from minrl.trainer.rollout import Group, Scores
 from minrl.trainer.step.rollout_metrics import compute_rollout_metrics
 
 MakeGroup = Callable[..., Group]

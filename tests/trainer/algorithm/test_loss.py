@@ -10,10 +10,10 @@ import pytest
 import torch
 from torch import Tensor
 
+from minrl.config import AlgorithmConfig
+from minrl.config.choices import Denominator, KlLossType, LossAggMode, Ratio
+from minrl.config.compose import compose
 from minrl.trainer.algorithm.loss import compute_token_losses, estimate_token_kl, loss_aggregation_weights
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config.choices import Denominator, KlLossType, LossAggMode, Ratio
-from minrl.trainer.config.compose import compose
 
 MAX_LENGTH = 8
 PLAIN = AlgorithmConfig(clip_ratio_low=None, clip_ratio_high=None)

@@ -4,6 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from minrl.config import AlgorithmConfig
+from minrl.core.rollout import Group
 from minrl.trainer.algorithm.advantage import GroupAdvantages
 from minrl.trainer.algorithm.mini_batches import (
     MiniBatch,
@@ -11,9 +13,7 @@ from minrl.trainer.algorithm.mini_batches import (
     find_rows_with_gradient,
     split_into_mini_batches,
 )
-from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.models.packing import MicroBatch, distribute_micro_batches, pack_by_token_budget
-from minrl.trainer.rollout import Group
 
 MakeGroup = Callable[..., Group]
 

@@ -14,13 +14,13 @@ import numpy as np
 import pytest
 import torch
 
+from minrl.config import AlgorithmConfig
+from minrl.config.compose import compose
+from minrl.core.rollout import Group, Problem, Rollout, Verdict
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.loss import compute_token_losses, loss_aggregation_weights, truncated_importance_weights
 from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
 from minrl.trainer.algorithm.smoke_test import check_custom_functions
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config.compose import compose
-from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 HERE = Path(__file__).parent
 ROWS: dict[str, dict[str, Any]] = json.loads((HERE / "other_trainers.json").read_text())

@@ -10,18 +10,18 @@ import pytest
 import torch
 from torch import Tensor
 
+from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
+from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Group, Scores, Verdict
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.loss import compute_dpo_loss
 from minrl.trainer.algorithm.mini_batches import MiniBatch, split_into_mini_batches
 from minrl.trainer.algorithm.preference_pairs import choose_preference_pairs
-from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
-from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.packing import distribute_preference_pairs
-from minrl.trainer.rollout import Group, Scores, Verdict
 
 MakeGroup = Callable[..., Group]
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=2, num_heads=2)

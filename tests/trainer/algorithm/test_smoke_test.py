@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 import torch
 
+from minrl.config import AlgorithmConfig, TrialConfig
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
+from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.algorithm import smoke_test
 from minrl.trainer.algorithm.smoke_test import check_custom_functions, learns_without_advantage
-from minrl.trainer.config import AlgorithmConfig, TrialConfig
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.trial.preflight import check_custom_algorithm
 from minrl.trainer.trial.run import run_trial
 

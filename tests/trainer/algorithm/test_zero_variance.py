@@ -8,10 +8,10 @@ import pytest
 import torch
 from torch import Tensor
 
+from minrl.config.compose import compose
+from minrl.core.rollout import Group
 from minrl.trainer.algorithm.advantage import GroupAdvantages, compute_advantages
 from minrl.trainer.algorithm.zero_variance import add_zero_variance_advantages
-from minrl.trainer.config.compose import compose
-from minrl.trainer.rollout import Group
 
 MakeGroup = Callable[..., Group]
 

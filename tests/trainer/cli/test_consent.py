@@ -7,8 +7,8 @@ import pytest
 
 from minrl.api import consent
 from minrl.api.consent import collect_allowed_modules
+from minrl.config import AlgorithmConfig, TaskConfig, TrialConfig
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import AlgorithmConfig, TaskConfig, TrialConfig
 from minrl.trainer.custom_code.approved_hashes import TASK_CODE_KEY, hash_task_modules
 from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
 from tests.conftest import Minrl

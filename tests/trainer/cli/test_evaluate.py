@@ -13,15 +13,15 @@ import pyarrow.parquet as pq
 import pytest
 from rich.console import Console
 
-from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.choices import Architecture
+from minrl.config import ModelConfig
+from minrl.config.choices import Architecture
+from minrl.core.rollout import Group
 from minrl.trainer.evaluation.display import build_metric_tables, format_sampling_progress
 from minrl.trainer.evaluation.examples import select_example_responses, shorten_and_escape
 from minrl.trainer.evaluation.metrics import EvaluationMetrics, ResponseLengthStats
 from minrl.trainer.evaluation.run import MetricsBySubset
 from minrl.trainer.evaluation.sampling import SamplingProgress
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.rollout import Group
 
 ROOT = Path(__file__).parents[3]
 Minrl = Callable[..., subprocess.CompletedProcess[str]]

@@ -17,7 +17,7 @@ from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.installation import minrl_executable
 from minrl.core.run_score import ACCURACY
-from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialRecord
+from minrl.records.directory import LifecycleState, MetricLine, TrialRecord
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.memory import GIB
 from minrl.trainer.trial.preflight import longest_prompt_tokens

@@ -15,12 +15,12 @@ import numpy as np
 import pytest
 import requests
 
+from minrl.config import TaskConfig
 from minrl.core.errors import ConfigError, ServiceError
-from minrl.trainer.config import TaskConfig
+from minrl.core.rollout import Graded, Problem, Rollout, Verdict
 from minrl.trainer.custom_code import concurrent_calls
 from minrl.trainer.custom_code.task_loading import close_task
 from minrl.trainer.rewards.grading import grade_rollouts
-from minrl.trainer.rollout import Graded, Problem, Rollout, Verdict
 
 REQUEST = httpx.Request("POST", "http://judge/v1/chat/completions")
 

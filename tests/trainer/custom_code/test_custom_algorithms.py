@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 import yaml
 
+from minrl.config import TrialConfig
+from minrl.config.compose import compose
+from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.algorithm.smoke_test import check_custom_functions
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.trial.run import run_trial
 from tests.conftest import Minrl
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from minrl.core import file_hashes
 from minrl.core.errors import ConfigError
-from minrl.trainer.custom_code import file_hashes
-from minrl.trainer.custom_code.file_hashes import file_hash, hash_files, list_files_recursively
+from minrl.core.file_hashes import file_hash, hash_files, list_files_recursively
 
 BIG = b"x" * file_hashes.MIN_CACHED_BYTES
 OTHER = b"y" * file_hashes.MIN_CACHED_BYTES
@@ -121,7 +121,7 @@ def test_concurrent_writers_leave_an_intact_cache(tmp_path: Path, kept: Path) ->
     for name in "abcdefgh":
         written(tmp_path / name, BIG)
     code = (
-        "import sys; from pathlib import Path; from minrl.trainer.custom_code import file_hashes\n"
+        "import sys; from pathlib import Path; from minrl.core import file_hashes\n"
         "file_hashes.MIN_CACHED_AGE_NS = 0\n"
         "for _ in range(3):\n    print(*file_hashes.hash_files({n: Path(n) for n in 'abcdefgh'}).values())\n"
         "    file_hashes._hash_cache_path().unlink(missing_ok=True)"

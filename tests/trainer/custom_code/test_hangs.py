@@ -8,8 +8,8 @@ from contextlib import suppress
 
 import pytest
 
+from minrl.config import TaskConfig
 from minrl.core.errors import ServiceError
-from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code.concurrent_calls import call_for_each
 
 pytestmark = pytest.mark.timeout(30)

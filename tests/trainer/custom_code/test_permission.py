@@ -7,16 +7,16 @@ from pathlib import Path
 
 import pytest
 
+from minrl.config import TaskConfig
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
+from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import expand_to_trials
-from minrl.trainer.config import TaskConfig
-from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.loading import SEARCH_FOLDER_ENV_VAR
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.evaluation.settings import build_evaluation_config
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 
 LOUD = """
 from pathlib import Path

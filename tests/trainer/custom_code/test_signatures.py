@@ -2,9 +2,9 @@
 
 import pytest
 
+from minrl.config import TaskConfig
 from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm.custom_functions import bind_function_params
-from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code.loading import import_custom_object
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.tools import load_tool_schemas

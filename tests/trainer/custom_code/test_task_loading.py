@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
+from minrl.config import TaskConfig
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TaskConfig
-from minrl.trainer.config.compose import compose
+from minrl.core.rollout import Graded, Verdict
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask, GradingTask
-from minrl.trainer.rollout import Graded, Verdict
 
 GUIDE = Path(__file__).parents[3] / "docs" / "reference" / "rewards.md"
 GRADED = ["task.name=graded:GradedParity", "algorithm=grpo", "algorithm.reward=score"]

@@ -5,14 +5,14 @@ from pathlib import Path
 
 import pytest
 
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError, MissingError
-from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.trial_hashes import task_package_versions, task_source_hash
-from minrl.trainer.records.trial_ids import base_model_hash, compute_trial_id
+from minrl.trainer.recording.trial_ids import base_model_hash, compute_trial_id
 from tests.in_process import own_modules
 
 TASK = (
-    "from minrl.trainer.rollout import Problem\n\n\nclass Parity:\n    def __init__(self, bits: int = 8) -> None:\n"
+    "from minrl.core.rollout import Problem\n\n\nclass Parity:\n    def __init__(self, bits: int = 8) -> None:\n"
     "        self.bits = bits\n\n    def train(self) -> list[Problem]:\n        from helper import problems\n\n"
     "        return problems(self.bits)\n"
 )

@@ -13,10 +13,11 @@ from rich.console import Console
 from tokenizers import Tokenizer, models, processors
 from transformers import PreTrainedTokenizerFast
 
+from minrl.config.compose import compose, config_from_dict, config_to_dict
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Problem, Verdict
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.data import DataOptions, prepare_sweep_datasets
-from minrl.trainer.config.compose import compose, config_from_dict, config_to_dict
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.data.check import check_template_marks
 from minrl.trainer.data.columns import ColumnSettings
@@ -26,9 +27,8 @@ from minrl.trainer.data.prepare.published_datasets import CustomColumns
 from minrl.trainer.data.prepared import read_manifest, read_prepared_dataset, write_prepared_dataset
 from minrl.trainer.evaluation.settings import build_evaluation_config
 from minrl.trainer.models.prompts import encode_prompt
-from minrl.trainer.records.input_hashes import clear_hash_caches
-from minrl.trainer.records.trial_ids import compute_trial_id
-from minrl.trainer.rollout import Problem, Verdict
+from minrl.trainer.recording.input_hashes import clear_hash_caches
+from minrl.trainer.recording.trial_ids import compute_trial_id
 
 MakeRow = Callable[[int], dict[str, Any]]
 COLORS = ["red", "green", "blue"]

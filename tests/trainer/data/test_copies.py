@@ -4,9 +4,9 @@ import itertools
 
 import pytest
 
+from minrl.core.rollout import Problem, Turn
 from minrl.trainer.data.copies import find_copies, select_trained_problems
 from minrl.trainer.data.prepared import PreparedProblem
-from minrl.trainer.rollout import Problem, Turn
 
 
 def make_row(prompt, answer="5", system=None, turns=()):

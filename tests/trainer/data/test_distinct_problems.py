@@ -4,18 +4,19 @@ import random
 
 import pytest
 
-from minrl.trainer.config.compose import compose
-from minrl.trainer.custom_code.file_versions import VERSION_DIGITS
+from minrl.config.compose import compose
+from minrl.core.file_hashes import hash_json
+from minrl.core.file_versions import VERSION_DIGITS
+from minrl.records.directory import TrialRecord
+from minrl.records.origin import Origin, start_histories, write_origin
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.data.heldout_sample import select_fixed_sample, split_train_eval
 from minrl.trainer.data.overlap import find_leaked_problems
 from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
 from minrl.trainer.data.prepared import PreparedProblem, dataset_sha256, read_prepared_dataset, write_prepared_dataset
-from minrl.trainer.records.content_hashes import hash_json, hash_path_contents
-from minrl.trainer.records.data_versions import has_trained_on_lookalikes
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.origin import Origin, start_histories, write_origin
-from minrl.trainer.records.origin_recorder import describe_setup_versions
+from minrl.trainer.recording.content_hashes import hash_path_contents
+from minrl.trainer.recording.data_versions import has_trained_on_lookalikes
+from minrl.trainer.recording.origin_recorder import describe_setup_versions
 from tests.small_model import sums, write_rows
 
 pytestmark = pytest.mark.usefixtures("checked_here")

@@ -1,9 +1,9 @@
 from collections.abc import Sequence
 
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
+from minrl.core.rollout import Problem, Verdict
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.data.heldout_sample import select_fixed_sample, select_validation_problems, split_train_eval
-from minrl.trainer.rollout import Problem, Verdict
 
 
 def problems(count: int) -> list[Problem]:

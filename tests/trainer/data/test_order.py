@@ -1,7 +1,7 @@
 import pytest
 
+from minrl.core.rollout import Problem
 from minrl.trainer.data.order import ProblemOrder
-from minrl.trainer.rollout import Problem
 
 PROBLEMS = [Problem(str(i), f"{i}=", str(i), "set", "level") for i in range(10)]
 

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Problem
 from minrl.trainer.data.overlap import check_no_heldout_leak
-from minrl.trainer.rollout import Problem
 
 
 def problems(numbers: range, name: str = "p") -> list[Problem]:

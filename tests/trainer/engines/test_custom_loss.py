@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 import torch
 
+from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.core import keys
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
-from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.rollout import Problem, Rollout
 
 MODULE = '''
 import torch

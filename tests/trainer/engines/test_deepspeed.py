@@ -19,12 +19,13 @@ import torch.distributed as dist
 from torch import Tensor
 
 from benchmarks.resume import count_tcp_bytes
+from minrl.config import AlgorithmConfig, ModelConfig, TrialConfig
+from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.core.errors import DivergedError, RankDiedError
+from minrl.core.rollout import Group, Problem, Rollout, Scores, Verdict
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample, split_into_mini_batches
-from minrl.trainer.config import AlgorithmConfig, ModelConfig, TrialConfig
-from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
 from minrl.trainer.engines.deepspeed_settings import MAX_PERSISTENT_NUMEL
 from minrl.trainer.engines.deepspeed_state import slice_padded_shard, strip_shard_padding
@@ -32,8 +33,7 @@ from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.distributed.launch import LocalLauncher, RankConfig, RankLauncher
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
-from minrl.trainer.records.checkpoint import TrialProgress, load_latest_checkpoint, save_checkpoint
-from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Verdict
+from minrl.trainer.recording.checkpoint import TrialProgress, load_latest_checkpoint, save_checkpoint
 from minrl.trainer.trial.averaging import WeightAverage
 from minrl.trainer.trial.rank_worker import build_rank_worker
 from tests.trainer.forked_ranks import ForkedLauncher

@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
+from minrl.config.compose import compose
+from minrl.config.preset_files import list_presets
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.preset_files import list_presets
 from minrl.trainer.engines.deepspeed_settings import build_deepspeed_config, deepspeed_clips_gradients
 
 

@@ -10,16 +10,16 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
+from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig
+from minrl.config.choices import Dtype, Objective, Ratio
 from minrl.core import keys
+from minrl.core.rollout import Problem, Rollout, Scores
 from minrl.trainer.algorithm.advantage import TokenAdvantages
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
-from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig
-from minrl.trainer.config.choices import Dtype, Objective, Ratio
 from minrl.trainer.engines.forward_backward import MicroBatchRunner, make_autocast
 from minrl.trainer.engines.update_metrics import compute_actor_metrics, merge_loss_totals
 from minrl.trainer.models.attention import configure_attention
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.rollout import Problem, Rollout, Scores
 
 CPU = torch.device("cpu")
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=1, num_heads=2)

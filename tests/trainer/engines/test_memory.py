@@ -10,15 +10,15 @@ import torch
 from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves
 
+from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
+from minrl.config.choices import Dtype
+from minrl.config.compose import compose
 from minrl.core import keys
+from minrl.core.rollout import Group, Problem, Rollout, Verdict
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import MiniBatch, split_into_mini_batches
-from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
-from minrl.trainer.config.choices import Dtype
-from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 MAX_LENGTH = 12
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=2, num_heads=2)

@@ -7,13 +7,13 @@ from dataclasses import replace
 import pytest
 import torch
 
+from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.core import keys
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.algorithm.loss import truncated_importance_weights
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
-from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.rollout import Problem, Rollout
 
 PROBLEM = Problem("p", "", "", "set", "level")
 PLAIN = AlgorithmConfig(kl_loss_coef=0.0)

@@ -14,17 +14,17 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
+from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
+from minrl.config.choices import LossAggMode
+from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.core.errors import DivergedError
+from minrl.core.rollout import Group, Problem, Rollout, Scores, Verdict
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import MiniBatch, split_into_mini_batches
-from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
-from minrl.trainer.config.choices import LossAggMode
-from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.collate import TokenBatch
-from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Verdict
 
 MAX_LENGTH = 12
 LR = 1e-4  # Adam divides by the gradient's size: rounding of a tiny gradient comes back as a part of the rate

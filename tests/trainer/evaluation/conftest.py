@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.choices import Architecture
+from minrl.config import ModelConfig
+from minrl.config.choices import Architecture
 from minrl.trainer.data.prepared import PreparedProblem, write_prepared_dataset
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 

@@ -5,14 +5,14 @@ from pathlib import Path
 import pytest
 import torch
 
+from minrl.config import TrialConfig
 from minrl.core import keys
-from minrl.trainer.config import TrialConfig
+from minrl.core.rollout import Group
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.evaluation.during_training import HeldoutEvaluation, _compute_accuracy_metrics, evaluate_heldout
 from minrl.trainer.models.build import load_policy, load_tokenizer
 from minrl.trainer.rewards.accuracy import compute_accuracy_metrics, compute_pass_at_k_curve, estimate_pass_at_k
-from minrl.trainer.rollout import Group
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 

@@ -7,7 +7,8 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
+from minrl.core.rollout import Group, Problem, Rollout, Verdict
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.evaluation.metrics import (
@@ -17,7 +18,6 @@ from minrl.trainer.evaluation.metrics import (
     pass_at_k_sizes,
     rows_by_set_and_difficulty,
 )
-from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 MakeGroup = Callable[..., Group]
 

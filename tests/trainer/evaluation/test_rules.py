@@ -7,10 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Rollout
 from minrl.extras.explain.variants import find_differing_episode_rules
-from minrl.trainer.config.compose import compose
+from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.evaluation import policy_sampler
 from minrl.trainer.evaluation.base_model import BaseModelEvaluation
 from minrl.trainer.evaluation.display import describe_evaluation_plan, list_evaluation_warnings
@@ -18,8 +20,6 @@ from minrl.trainer.evaluation.request import EvaluationRequest
 from minrl.trainer.evaluation.results import build_evaluation_summary
 from minrl.trainer.evaluation.run import plan_evaluation, run_evaluation
 from minrl.trainer.models.build import build_character_tokenizer
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.rollout import Rollout
 
 CALL = "[add(3)]"
 

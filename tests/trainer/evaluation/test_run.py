@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.compose import compose
+from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.data.prepared import DEFAULT_INSTRUCTION
 from minrl.trainer.evaluation.display import list_evaluation_warnings
 from minrl.trainer.evaluation.request import EvaluationRequest
@@ -20,7 +21,6 @@ from minrl.trainer.evaluation.run import (
 )
 from minrl.trainer.evaluation.sampling import SamplingProgress, sample_and_grade_problems
 from minrl.trainer.evaluation.settings import DEFAULT_RESPONSE_LIMIT
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
 
@@ -238,7 +238,7 @@ def test_where_each_response_has_its_own_seed_chunks_change_nothing(
     whole = responses(None)
     assert responses(None, "rollout.max_tokens_in_flight=200") == whole, "less than the four to one problem"
     assert responses(3).items() <= whole.items()
-    monkeypatch.setattr("minrl.trainer.config.sampling.MIN_PROBLEMS_PER_CALL", 2)
+    monkeypatch.setattr("minrl.config.sampling.MIN_PROBLEMS_PER_CALL", 2)
     assert responses(None) == whole
 
 

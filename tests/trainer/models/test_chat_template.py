@@ -4,14 +4,14 @@ from pathlib import Path
 
 import pytest
 
+from minrl.config.compose import compose, config_from_dict, config_to_dict
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.compose import compose, config_from_dict, config_to_dict
+from minrl.core.rollout import Problem
 from minrl.trainer.models.build import build_character_tokenizer, load_tokenizer
 from minrl.trainer.models.prompts import check_chat_template, render_prompt_from_files, render_prompts
 from minrl.trainer.models.saving import save_chat_template
-from minrl.trainer.records.recorded_defaults import find_changed_defaults
-from minrl.trainer.records.trial_ids import compute_trial_id
-from minrl.trainer.rollout import Problem
+from minrl.trainer.recording.recorded_defaults import find_changed_defaults
+from minrl.trainer.recording.trial_ids import compute_trial_id
 
 TEMPLATE = "{% for m in messages %}Q: {{ m['content'] + '\\n' }}{% endfor %}A, \\boxed:"
 PROBLEM = Problem("0", "1+1", "2", "", "")

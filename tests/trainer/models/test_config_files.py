@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from transformers import AutoConfig, LlamaConfig
 
+from minrl.config import ModelConfig
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import ModelConfig
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_tokenizer
 from minrl.trainer.models.config_files import (
     RefusedError,

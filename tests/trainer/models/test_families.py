@@ -7,13 +7,13 @@ import torch
 import transformers
 from safetensors.torch import load_file
 
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.compose import compose
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.models.build import build_character_tokenizer, load_policy
 from minrl.trainer.models.collate import collate_for_model
 from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.saving import copy_base_model_files, save_model
-from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.preflight import check_vllm_supports_model
 
 TEXT = {"vocab_size": 98, "hidden_size": 32, "intermediate_size": 32, "num_hidden_layers": 2, "head_dim": 32}

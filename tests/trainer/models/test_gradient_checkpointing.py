@@ -8,14 +8,14 @@ import torch
 from torch import Tensor
 from transformers import LlamaConfig, LlamaForCausalLM, PreTrainedModel
 
+from minrl.config import ModelConfig
+from minrl.config.choices import Architecture
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.choices import Architecture
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.collate import TokenBatch, collate_rollouts
 from minrl.trainer.models.gradient_checkpointing import checkpoint_activations, enable_gradient_checkpointing
 from minrl.trainer.models.logprobs import logprobs_and_entropies
-from minrl.trainer.rollout import Problem, Rollout
 
 CPU = torch.device("cpu")
 LAYERS = 6

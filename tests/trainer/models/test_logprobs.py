@@ -8,12 +8,12 @@ import pytest
 import torch
 from transformers import PreTrainedModel
 
-from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.choices import Architecture
+from minrl.config import ModelConfig
+from minrl.config.choices import Architecture
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.collate import TokenBatch, collate_rollouts
 from minrl.trainer.models.logprobs import compute_logprobs_no_grad, logprobs_and_entropies, scatter_to_padded_rows
-from minrl.trainer.rollout import Problem, Rollout
 
 CPU = torch.device("cpu")
 CHUNKS = [1, 7, 100_000]

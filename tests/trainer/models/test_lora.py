@@ -7,7 +7,7 @@ import torch
 from torch import Tensor
 from transformers import AutoConfig, AutoModelForCausalLM, PreTrainedModel
 
-from minrl.trainer.config import ModelConfig
+from minrl.config import ModelConfig
 from minrl.trainer.models.adapter_weights import LoraAdapter, linear_with_adapter
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.lora import (

@@ -9,10 +9,11 @@ from torch import Tensor
 from torch.nn.functional import scaled_dot_product_attention
 from transformers import AttentionInterface, PreTrainedModel
 
+from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
+from minrl.config.choices import Architecture, Attention, Dtype
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
-from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
-from minrl.trainer.config.choices import Architecture, Attention, Dtype
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.attention import SDPA, configure_attention, use_padded_attention, uses_packed_sequences
@@ -21,7 +22,6 @@ from minrl.trainer.models.collate import collate_rollouts
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.packing import pack_by_token_budget
-from minrl.trainer.rollout import Problem, Rollout
 
 CPU = torch.device("cpu")
 BY_BOUNDARIES = "by_boundaries"

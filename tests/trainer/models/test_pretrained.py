@@ -12,8 +12,8 @@ from threading import Thread
 
 import pytest
 
-from minrl.trainer.config.compose import compose, config_from_dict, config_to_dict
-from minrl.trainer.config.pretrained import HUB_NAMES, fetched_model_folder
+from minrl.config.compose import compose, config_from_dict, config_to_dict
+from minrl.config.pretrained import HUB_NAMES, fetched_model_folder
 
 NAME = "smollm2_135m"
 ORIGINAL = HUB_NAMES[NAME]

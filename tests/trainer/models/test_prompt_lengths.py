@@ -1,8 +1,9 @@
 import pytest
 
+from minrl.config import RolloutConfig
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import RolloutConfig
-from minrl.trainer.config.compose import compose
+from minrl.core.rollout import Problem
 from minrl.trainer.models.build import build_character_tokenizer
 from minrl.trainer.models.prompt_lengths import (
     compute_length_limits,
@@ -10,7 +11,6 @@ from minrl.trainer.models.prompt_lengths import (
     filter_overlong_prompts,
     peak_tokens_in_flight,
 )
-from minrl.trainer.rollout import Problem
 
 
 def rollout(prompt: int, response: int) -> RolloutConfig:

@@ -7,8 +7,9 @@ import pytest
 import torch
 from transformers import AutoConfig, AutoModelForCausalLM, PreTrainedModel
 
-from minrl.trainer.config import EngineConfig, ModelConfig
-from minrl.trainer.config.choices import Architecture
+from minrl.config import EngineConfig, ModelConfig
+from minrl.config.choices import Architecture
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.models.attention import configure_attention, uses_prefix_tree
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.collate import TokenBatch, collate_for_model, collate_prefix_tree, collate_rollouts
@@ -23,7 +24,6 @@ from minrl.trainer.models.prompt_sharing import (
     group_by_shared_prompt,
 )
 from minrl.trainer.models.tree_attention import build_row_layout
-from minrl.trainer.rollout import Problem, Rollout
 from tests.model_families import EXPERTS, TEXT
 
 CPU = torch.device("cpu")

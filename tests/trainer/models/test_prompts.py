@@ -5,6 +5,7 @@ from tokenizers.processors import TemplateProcessing
 from transformers import PreTrainedTokenizerBase
 
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Problem
 from minrl.trainer.models.build import build_character_tokenizer, load_tokenizer
 from minrl.trainer.models.prompts import (
     check_chat_template,
@@ -13,7 +14,6 @@ from minrl.trainer.models.prompts import (
     extract_default_system_text,
     render_prompt_frame,
 )
-from minrl.trainer.rollout import Problem
 
 pytestmark = pytest.mark.both_environments
 

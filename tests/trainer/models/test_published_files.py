@@ -5,13 +5,13 @@ import json
 import pytest
 import torch
 
-from minrl.trainer.config import ModelConfig, RolloutConfig
-from minrl.trainer.config.sampling import SamplingOptions
+from minrl.config import ModelConfig, RolloutConfig
+from minrl.config.sampling import SamplingOptions
+from minrl.core.rollout import Problem
 from minrl.trainer.models import lora, lora_files
 from minrl.trainer.models.build import build_character_tokenizer, load_policy, load_tokenizer
 from minrl.trainer.models.eos_tokens import decode_response
 from minrl.trainer.models.saving import copy_base_model_files, save_model
-from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling.native_sampler import NativeSampler
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 from tests.small_model import write_model

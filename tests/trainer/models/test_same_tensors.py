@@ -10,10 +10,11 @@ import pytest
 import torch
 from safetensors.torch import load_file, save_file
 
+from minrl.config import RolloutConfig
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Problem
 from minrl.extras.explain.source import _load_policy_weights
-from minrl.trainer.config import RolloutConfig
-from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.adapter_names import find_training_adapter
 from minrl.trainer.models.attention_choice import AttentionKind
@@ -25,8 +26,7 @@ from minrl.trainer.models.lora_files import merge_saved_adapter
 from minrl.trainer.models.model_check import check_pretrained_model
 from minrl.trainer.models.packing_check import find_packing_obstacle, probe_packed_sequences
 from minrl.trainer.models.saving import copy_base_model_files, save_model
-from minrl.trainer.records.checkpoint import TrialProgress, save_checkpoint
-from minrl.trainer.rollout import Problem
+from minrl.trainer.recording.checkpoint import TrialProgress, save_checkpoint
 from minrl.trainer.sampling.build import build_saved_model_sampler
 from minrl.trainer.trial.build import _build_torch_engine
 from minrl.trainer.trial.forecast.shapes import read_decoder_shape
@@ -281,8 +281,8 @@ def test_each_family_trains_samples_and_has_a_critic_in_bfloat16_as_on_a_gpu(bas
 @pytest.mark.long
 @pytest.mark.parametrize("name", ["qwen3_5", "qwen3_vl", "gemma4"])
 def test_the_copy_in_mlflow_has_all_tensors_of_the_policy(base, tmp_path):
-    from minrl.trainer.records.directory import TrialRecord
-    from minrl.trainer.records.tracking.policies import _save_mlflow_model
+    from minrl.records.directory import TrialRecord
+    from minrl.trainer.recording.mlflow_models import _save_mlflow_model
 
     policy = save(build_engine(base), base)
     _save_mlflow_model(TrialRecord(tmp_path), "m-1", str(tmp_path / "logged"), tmp_path / "policy")

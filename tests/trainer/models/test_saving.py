@@ -14,12 +14,12 @@ import pytest
 import torch
 from transformers import AutoTokenizer
 
+from minrl.config import ModelConfig, RolloutConfig
 from minrl.core.files import reset_file_permissions, translate_disk_errors
-from minrl.trainer.config import ModelConfig, RolloutConfig
+from minrl.core.rollout import Problem
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy, load_tokenizer
 from minrl.trainer.models.generation_defaults import save_template_defaults
 from minrl.trainer.models.saving import copy_base_model_files, save_model
-from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 
 pytestmark = pytest.mark.both_environments
@@ -107,7 +107,7 @@ SAVES = """
 import sys
 from importlib.util import find_spec
 from pathlib import Path
-from minrl.trainer.config import ModelConfig
+from minrl.config import ModelConfig
 from minrl.trainer.models.build import build_model, build_character_tokenizer
 from minrl.trainer.models.saving import save_model
 shape = ModelConfig(hidden_size=16, intermediate_size=16, num_layers=1, num_heads=1)

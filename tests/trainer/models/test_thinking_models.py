@@ -7,15 +7,15 @@ import pytest
 import torch
 from transformers import PreTrainedTokenizerBase
 
+from minrl.config import ModelConfig, RolloutConfig
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import ModelConfig, RolloutConfig
-from minrl.trainer.config.compose import compose
+from minrl.core.rollout import Group, Problem, Rollout, Turn, Verdict
+from minrl.records.samples import earlier_messages_json
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_tokenizer
 from minrl.trainer.models.eos_tokens import decode_response
 from minrl.trainer.models.prompts import check_chat_template, encode_prompt, render_prompt_from_files
-from minrl.trainer.records.samples import earlier_messages_json
 from minrl.trainer.rewards.accuracy import unclosed_thinking_share
-from minrl.trainer.rollout import Group, Problem, Rollout, Turn, Verdict
 from minrl.trainer.sampling.native_sampler import NativeSampler
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 from minrl.trainer.tasks.word_problems import WordProblemsTask

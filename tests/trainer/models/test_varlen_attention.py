@@ -9,9 +9,10 @@ import transformers
 from torch._subclasses.fake_tensor import FakeTensorMode
 from torch.utils._python_dispatch import TorchDispatchMode
 
+from minrl.config import EngineConfig
+from minrl.config.choices import Attention, Dtype
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import EngineConfig
-from minrl.trainer.config.choices import Attention, Dtype
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.models import attention
 from minrl.trainer.models.attention import configure_attention, use_padded_attention, uses_packed_sequences
 from minrl.trainer.models.attention_choice import AttentionKind
@@ -22,7 +23,6 @@ from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.packing_check import find_packing_obstacle
 from minrl.trainer.models.tree_attention import TREE_ATTENTION
 from minrl.trainer.models.varlen_attention import VARLEN_ATTENTION, defer_mask, varlen_attention_forward
-from minrl.trainer.rollout import Problem, Rollout
 from tests.flash_kernel_on_cpu import flash_kernel_on_cpu
 from tests.model_families import EXPERTS, FAMILIES, SLIDING, TEXT
 

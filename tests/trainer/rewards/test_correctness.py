@@ -2,13 +2,13 @@
 
 import pytest
 
+from minrl.config.compose import compose
 from minrl.core import notes
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.compose import compose
+from minrl.core.rollout import Verdict
 from minrl.trainer.custom_code import trial_hashes
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.custom_code.task_loading import load_task
-from minrl.trainer.rollout import Verdict
 from tests.ids import compute_ids, is_same_experiment
 from tests.trainer.rewards.test_reward_functions import CHAT, TEXT, configured, folder, graded, write
 

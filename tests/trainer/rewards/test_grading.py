@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Graded, Problem, Rollout, Verdict
 from minrl.trainer.custom_code.task_loading import close_task
 from minrl.trainer.rewards.accuracy import compute_mean_score, compute_score_metrics
 from minrl.trainer.rewards.grading import grade_rollouts
-from minrl.trainer.rollout import Graded, Problem, Rollout, Verdict
 
 
 class Echo:

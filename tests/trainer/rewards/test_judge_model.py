@@ -12,14 +12,14 @@ from typing import ClassVar
 
 import pytest
 
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.compose import compose
+from minrl.core.rollout import Group, Rollout, Verdict
+from minrl.records.directory import TrialRecord
 from minrl.trainer.custom_code import concurrent_calls
 from minrl.trainer.custom_code.task_loading import load_task
-from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.rewards.grading import grade_rollouts
-from minrl.trainer.rollout import Group, Rollout, Verdict
-from tests.trainer.records.sample_rows import read_samples
+from tests.records.sample_rows import read_samples
 
 PAGE = Path(__file__).parents[3] / "docs" / "reference" / "rewards.md"
 

@@ -5,18 +5,18 @@ from pathlib import Path
 
 import pytest
 
+from minrl.config.choices import Normalize, Objective, Reward
+from minrl.config.compose import compose, config_from_dict, config_to_dict
+from minrl.config.preset_files import list_presets, precompose_algorithms
+from minrl.config.reward_choice import describe_trained_reward
+from minrl.config.setting_warnings import list_setting_warnings
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Rollout, Verdict
 from minrl.trainer.algorithm.advantage import compute_advantages
-from minrl.trainer.config.choices import Normalize, Objective, Reward
-from minrl.trainer.config.compose import compose, config_from_dict, config_to_dict
-from minrl.trainer.config.preset_files import list_presets, precompose_algorithms
-from minrl.trainer.config.reward_choice import describe_trained_reward
-from minrl.trainer.config.setting_warnings import list_setting_warnings
 from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.data.check import check_data
 from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.rewards.reward_arguments import build_reward_rows
-from minrl.trainer.rollout import Rollout, Verdict
 from tests.small_model import sums, write_rows
 
 CODE = """

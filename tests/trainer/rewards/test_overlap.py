@@ -9,15 +9,15 @@ import pytest
 import torch
 from safetensors.torch import load_file
 
+from minrl.config import ResourcesConfig, TaskConfig, TrialConfig
 from minrl.core import keys
-from minrl.trainer.config import ResourcesConfig, TaskConfig, TrialConfig
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.reevaluation import read_all_metric_lines
-from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.core.rollout import Verdict
+from minrl.records.directory import TrialIdentity, TrialRecord
+from minrl.records.reevaluation import read_all_metric_lines
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from minrl.trainer.rewards.answers import Reference
 from minrl.trainer.rewards.answers.pool import CheckerPool
 from minrl.trainer.rewards.overlap import grade_during, grade_each_batch, grades_in_background
-from minrl.trainer.rollout import Verdict
 from minrl.trainer.tasks.arithmetic import ArithmeticTask
 from minrl.trainer.trial.run import run_trial
 
@@ -79,7 +79,7 @@ def test_a_trial_has_the_same_weights_and_metrics(
     config = tiny_config(
         f"algorithm={algorithm}", "rollout.score_problems=2", "rollout.resample_ahead=true", "evaluation.final_k=2"
     )
-    monkeypatch.setattr("minrl.trainer.config.sampling.MIN_PROBLEMS_PER_CALL", 4)
+    monkeypatch.setattr("minrl.config.sampling.MIN_PROBLEMS_PER_CALL", 4)
     verify, threads = ArithmeticTask.verify, set[str]()
 
     def verify_and_record_thread(*arguments: object) -> Verdict:

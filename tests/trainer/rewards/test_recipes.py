@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Rollout
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.models.build import build_character_tokenizer
 from minrl.trainer.models.prompts import encode_prompts
 from minrl.trainer.rewards.grading import grade_rollouts
-from minrl.trainer.rollout import Rollout
 from tests.small_model import TEMPLATE
 from tests.trainer.rewards.test_reward_functions import configured, folder, graded
 

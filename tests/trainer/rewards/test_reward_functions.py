@@ -10,10 +10,11 @@ from typing import Any
 
 import pytest
 
+from minrl.config import TrialConfig
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Group, Rollout, Turn, Verdict
 from minrl.trainer.algorithm.advantage import compute_advantages
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code import trial_hashes
 from minrl.trainer.custom_code.loading import SEARCH_FOLDER_ENV_VAR, wrap_custom_code_errors
 from minrl.trainer.custom_code.permission import check_task_code_allowed
@@ -22,7 +23,6 @@ from minrl.trainer.data.prepared import PreparedProblem, write_prepared_dataset
 from minrl.trainer.rewards.accuracy import compute_score_metrics
 from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rewards.reward_functions import check_reward_functions
-from minrl.trainer.rollout import Group, Rollout, Turn, Verdict
 from tests.ids import compute_ids
 
 CHAT = [{"role": "system", "content": "Be brief."}, {"role": "user", "content": "3+4? "}]

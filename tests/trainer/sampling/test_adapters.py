@@ -10,8 +10,9 @@ from unittest.mock import Mock
 import pytest
 import torch
 
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError, SyncError
-from minrl.trainer.config.compose import compose
+from minrl.core.rollout import Problem
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.evaluation.evaluated_model import resolve_evaluated_model
 from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
@@ -19,7 +20,6 @@ from minrl.trainer.models.adapter_weights import LoraAdapter, linear_with_adapte
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.lora import load_training_models, trainable_parameters
 from minrl.trainer.models.saving import copy_base_model_files
-from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling.build import build_sampler, build_saved_model_sampler
 from minrl.trainer.sampling.weight_reloading import WeightReloadingSampler
 from minrl.trainer.trial.rehearsal.adapter_check import AdapterComparison, compare_large_adapter

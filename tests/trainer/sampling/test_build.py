@@ -7,11 +7,11 @@ import pytest
 import torch
 from transformers import GPT2Config, GPT2LMHeadModel, PreTrainedModel
 
+from minrl.config import ModelConfig, TrialConfig
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import ModelConfig, TrialConfig
-from minrl.trainer.config.compose import compose
+from minrl.core.rollout import Problem
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.sampling.build import build_sampler
 from minrl.trainer.sampling.native_sampler import NativeSampler

@@ -7,15 +7,15 @@ from pathlib import Path
 import pytest
 import torch
 
+from minrl.config import ModelConfig
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError, SyncError
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
-from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.compose import compose
 from minrl.trainer.engines import Engine
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.step.sync_check import check_sampler_sync
 from minrl.trainer.trial.build import build_components

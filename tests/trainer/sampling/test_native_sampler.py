@@ -11,13 +11,13 @@ import torch
 from scipy import stats
 from transformers import PreTrainedModel
 
+from minrl.config import ModelConfig, RolloutConfig
+from minrl.config.sampling import GREEDY
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import ModelConfig, RolloutConfig
-from minrl.trainer.config.sampling import GREEDY
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.collate import collate_rollouts
 from minrl.trainer.models.logprobs import logprobs_and_entropies
-from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling import native_sampler
 from minrl.trainer.sampling.decoding import scheduler
 from minrl.trainer.sampling.decoding.network import NativeDecoder

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 import torch
 
+from minrl.config import ModelConfig, RolloutConfig
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Problem, Rollout
 from minrl.core.seeds import derive_seed
-from minrl.trainer.config import ModelConfig, RolloutConfig
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy, load_tokenizer
-from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 
 EOS = 1

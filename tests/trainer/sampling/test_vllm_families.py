@@ -6,7 +6,7 @@ import pytest
 import torch
 from safetensors.torch import load_file
 
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.generation_defaults import save_generation_defaults
 from minrl.trainer.models.lora import load_training_models

@@ -11,16 +11,16 @@ import pytest
 import torch
 import torch.distributed as dist
 
+from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
+from minrl.config.choices import Architecture
+from minrl.config.sampling import GREEDY, SamplingOptions
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Problem
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
-from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
-from minrl.trainer.config.choices import Architecture
-from minrl.trainer.config.sampling import GREEDY, SamplingOptions
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
-from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.rollout import Problem
+from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.sampling.vllm_sampler import VllmSampler
 from minrl.trainer.step.sync_check import check_sampler_sync
 from tests import vllm_on_cpu

@@ -6,8 +6,8 @@ import pytest
 import torch
 from transformers import AutoConfig
 
+from minrl.config import RolloutConfig
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import RolloutConfig
 from minrl.trainer.sampling.vllm_limits import WORKSPACE_BYTES, choose_max_running_responses
 from minrl.trainer.sampling.vllm_sampler import build_gpu_options
 from minrl.trainer.trial.forecast.shapes import find_shipped_config_file

@@ -12,16 +12,16 @@ import pytest
 import torch
 from transformers import PreTrainedModel
 
+from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
+from minrl.config.sampling import SamplingOptions
 from minrl.core import keys
 from minrl.core.errors import ConfigError, SyncError
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
-from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
-from minrl.trainer.config.sampling import SamplingOptions
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
 from minrl.trainer.models.lora import add_lora_adapters
-from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 from minrl.trainer.sampling.vllm_limits import check_vllm_architecture
 from minrl.trainer.sampling.vllm_sampler import VllmSampler

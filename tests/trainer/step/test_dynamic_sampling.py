@@ -13,13 +13,13 @@ from typing import Any, cast
 import pytest
 import torch
 
+from minrl.config import TrialConfig
 from minrl.core import keys
+from minrl.core.rollout import Problem, Rollout, Scores, Verdict
 from minrl.core.seeds import derive_seed
-from minrl.trainer.config import TrialConfig
 from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.loop import begin_step
-from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.rollout import Problem, Rollout, Scores, Verdict
+from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.interface import Step
 

@@ -11,9 +11,9 @@ import pytest
 import torch
 
 from minrl import ConfigError, Response
+from minrl.config import OptimConfig
 from minrl.core import keys
 from minrl.sweeps.specs import ideas
-from minrl.trainer.config import OptimConfig
 from minrl.trainer.custom_code.dependencies import loaded_custom_modules
 from minrl.trainer.engines.optimizers import CombinedOptimizer
 from tests.trainer.step.conftest import flat

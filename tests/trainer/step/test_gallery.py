@@ -9,10 +9,10 @@ import numpy as np
 import pytest
 import torch
 
+from minrl.config.trunks import embed_trunk_configs
 from minrl.core import keys
 from minrl.sweeps.file.spec import SPECS_DIR, load_spec
 from minrl.sweeps.specs import ideas
-from minrl.trainer.config.trunks import embed_trunk_configs
 from minrl.trainer.tasks.arithmetic import format_sum_solution
 from tests.trainer.step.conftest import flat, plain_logprobs, plain_model
 from tests.trainer.trial.test_run import numbers, policy, run, start

@@ -6,8 +6,8 @@ import pytest
 import torch
 
 from minrl import ConfigError
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.records.directory import TrialIdentity, TrialRecord
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.run import run_trial
 from tests.ids import compute_ids

@@ -10,7 +10,7 @@ import pytest
 import torch
 
 from minrl.core import keys
-from minrl.trainer.rollout import Scores
+from minrl.core.rollout import Scores
 from minrl.trainer.step.metric_sample import (
     GroupSample,
     estimate_entropy_and_kl,

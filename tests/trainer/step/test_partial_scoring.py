@@ -6,12 +6,12 @@ from dataclasses import replace
 import pytest
 import torch
 
+from minrl.config.required_passes import uses_partial_scoring
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.required_passes import uses_partial_scoring
+from minrl.core.rollout import Scoring
 from minrl.trainer.loop import train_step
-from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.rollout import Scoring
+from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.trial.build import build_components, close_components
 from tests.trainer.forked_ranks import ForkedLauncher
 from tests.trainer.step.test_guarantees import resumed

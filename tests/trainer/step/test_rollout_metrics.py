@@ -8,9 +8,9 @@ import pytest
 import torch
 
 from minrl.core import keys
+from minrl.core.rollout import Group, Problem, Rollout, Scores, Verdict
+from minrl.records.samples import SampleRow
 from minrl.trainer.algorithm.advantage import GroupAdvantages, TokenAdvantages
-from minrl.trainer.records.samples import SampleRow
-from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Verdict
 from minrl.trainer.step.rollout_metrics import (
     build_sample_rows,
     compute_advantage_metrics,

@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 import torch
 
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.recipes import build_recipe, is_same_recipe
-from minrl.trainer.records.samples import read_parquet_rows
-from minrl.trainer.records.tracking.contents import read_groups_table
+from minrl.config import TrialConfig
+from minrl.records.directory import TrialRecord
+from minrl.records.samples import read_parquet_rows
+from minrl.records.tracking.contents import read_groups_table
+from minrl.trainer.recording.recipes import build_recipe, is_same_recipe
 from minrl.trainer.step.interface import Step
 from tests.trainer.trial.test_run import policy, run, start, steps_taken
 

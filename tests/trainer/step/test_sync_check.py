@@ -10,8 +10,8 @@ from torch.distributions import Categorical
 
 from minrl.core import keys
 from minrl.core.errors import SyncError
-from minrl.trainer.records.checkpoint import TrialProgress, load_latest_checkpoint, save_checkpoint
-from minrl.trainer.rollout import Problem, Rollout, Scores
+from minrl.core.rollout import Problem, Rollout, Scores
+from minrl.trainer.recording.checkpoint import TrialProgress, load_latest_checkpoint, save_checkpoint
 from minrl.trainer.step.sync_check import check_sampler_sync
 
 PROBLEM = Problem("p", "1+1=", "2", "set", "level")

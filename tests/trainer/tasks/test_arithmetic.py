@@ -2,8 +2,8 @@ import itertools
 
 import pytest
 
-from minrl.trainer.config.compose import compose
-from minrl.trainer.rollout import Problem, Verdict
+from minrl.config.compose import compose
+from minrl.core.rollout import Problem, Verdict
 from minrl.trainer.tasks.arithmetic import ArithmeticTask, format_sum_solution
 
 LEVELS = {

@@ -5,7 +5,7 @@ from itertools import islice
 import pytest
 
 from minrl.core.errors import ConfigError, MissingError
-from minrl.trainer.rollout import Problem, Verdict
+from minrl.core.rollout import Problem, Verdict
 from minrl.trainer.tasks.asdiv import AsdivTask
 
 SUMS = [

@@ -10,19 +10,19 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from minrl.config import ModelConfig, TaskConfig
+from minrl.config.choices import Architecture
+from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import ModelConfig, TaskConfig
-from minrl.trainer.config.choices import Architecture
-from minrl.trainer.config.compose import compose
+from minrl.core.rollout import Problem, Verdict
+from minrl.records.directory import TrialRecord
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.task_protocols import BatchVerifier
 from minrl.trainer.data.prepared import DEFAULT_INSTRUCTION, PreparedProblem, write_prepared_dataset
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from minrl.trainer.rewards.answers.math_verify_worker import check_with_math_verify
-from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks.math import MathTask
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")

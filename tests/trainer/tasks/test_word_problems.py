@@ -3,7 +3,7 @@ import re
 
 import pytest
 
-from minrl.trainer.rollout import Problem, Verdict
+from minrl.core.rollout import Problem, Verdict
 from minrl.trainer.tasks.word_problems import TEMPLATES, WordProblemsTask, compute_solution_steps
 
 EXAMPLE = Problem("id", "Sara has 12 shells. Ben gives Sara 7 more.", "19", "generated", "one_step")

@@ -1,7 +1,7 @@
 """Adds a named evaluation to a finished trial."""
 
+from minrl.records.reevaluation import read_final_metrics
 from minrl.trainer.evaluation.named import NamedEvaluation
-from minrl.trainer.records.reevaluation import read_final_metrics
 from minrl.trainer.trial.named_evaluations import evaluate_trial
 
 

@@ -11,14 +11,14 @@ import torch
 from safetensors.torch import load_file
 from torch import Tensor
 
+from minrl.config import TrialConfig
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.checksums import find_checksum_mismatches
-from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, TrialIdentity, TrialRecord
-from minrl.trainer.records.reevaluation import read_all_metric_lines, read_final_eval_settings, read_final_metrics
-from minrl.trainer.records.stop_request import request_stop
-from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.records.checksums import find_checksum_mismatches
+from minrl.records.directory import AVERAGED_POLICY_DIR, TrialIdentity, TrialRecord
+from minrl.records.reevaluation import read_all_metric_lines, read_final_eval_settings, read_final_metrics
+from minrl.records.stop_request import request_stop
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from minrl.trainer.trial.run import run_trial
 from tests.conftest import Minrl
 from tests.ids import is_same_experiment

@@ -14,18 +14,18 @@ from minrl.analysis.publication.tables.final_scores import compute_final_scores
 from minrl.analysis.runs import ALL_KEYS
 from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.load import load_trials
+from minrl.config.base_evaluation import NO_BASE_EVALUATION
+from minrl.config.compose import compose
 from minrl.dashboards.documents import build_document
 from minrl.dashboards.documents.session import DashboardSession
+from minrl.records.cached_folders import BASE_RESPONSES_DIR, ensure_cached_folder
+from minrl.records.checksums import write_checksums
+from minrl.records.directory import MetricLine, TrialIdentity, TrialRecord
+from minrl.records.reevaluation import read_final_eval_settings, read_final_metrics, write_final_metrics
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.sweep_result import build_sweep_summary_table
-from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
-from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.trial_hashes import module_source_hash
-from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR, ensure_cached_folder
-from minrl.trainer.records.checksums import write_checksums
-from minrl.trainer.records.directory import MetricLine, TrialIdentity, TrialRecord
-from minrl.trainer.records.reevaluation import read_final_eval_settings, read_final_metrics, write_final_metrics
-from minrl.trainer.records.trial_ids import compute_trial_id, task_hash
+from minrl.trainer.recording.trial_ids import compute_trial_id, task_hash
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.run import run_trial
 from tests.in_process import own_modules

@@ -1,6 +1,6 @@
 import pytest
 
-from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord
 from minrl.trainer.trial.callbacks import TrialCallback
 from minrl.trainer.trial.run import run_locked_trial
 from minrl.trainer.trial.state import TrialSetup

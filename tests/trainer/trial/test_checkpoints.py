@@ -11,13 +11,13 @@ from typing import Any
 import pytest
 import torch
 
+from minrl.config import TrialConfig
 from minrl.core import keys
 from minrl.core.errors import MachineError
-from minrl.trainer.config import TrialConfig
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.trainer.loop import train_step
-from minrl.trainer.records.checkpoint import save_checkpoint
-from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
-from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.trainer.recording.checkpoint import save_checkpoint
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from minrl.trainer.trial import checkpoints, exits, run
 from minrl.trainer.trial.run import run_trial
 

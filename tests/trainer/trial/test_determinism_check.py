@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 import torch
 
+from minrl.config import TrialConfig
 from minrl.core import keys
 from minrl.core.errors import DivergedError
-from minrl.trainer.config import TrialConfig
+from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.engines.distributed.launch import LocalLauncher
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.build import build_components

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
+from minrl.config import TrainerConfig
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TrainerConfig
-from minrl.trainer.records.directory import LifecycleState
-from minrl.trainer.records.stop_request import request_stop
+from minrl.records.directory import LifecycleState
+from minrl.records.stop_request import request_stop
 from minrl.trainer.trial.early_stopping import EarlyStop, check_stop_rules_not_yet_met, find_early_stop
 
 RULES = TrainerConfig(stop_at={"reward/accuracy": 0.9}, stop_below={"rollout/entropy": 0.01})

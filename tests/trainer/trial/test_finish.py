@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
+from minrl.config import TrialConfig
 from minrl.core import keys
 from minrl.core.run_score import choose_measure, find_scored_weights
-from minrl.trainer.config import TrialConfig
+from minrl.records.directory import TrialIdentity, TrialRecord
+from minrl.records.reevaluation import read_all_metric_lines, read_final_eval_settings
 from minrl.trainer.evaluation.size import EvaluationSize
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.reevaluation import read_all_metric_lines, read_final_eval_settings
-from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from minrl.trainer.trial.run import run_trial
 from tests.trainer.trial.evaluated_again import evaluate_again, read_scores
 

@@ -15,7 +15,7 @@ import pytest
 from minrl.core.errors import ConfigError
 from minrl.core.gpus import name_gpus_by_number
 from minrl.core.locks import hold_file_lock
-from minrl.trainer.records.owner import COMMAND_LOCK_FILE
+from minrl.records.owner import COMMAND_LOCK_FILE
 from minrl.trainer.trial import gpus, single
 from minrl.trainer.trial.gpus import (
     VISIBLE_DEVICES_VARIABLE,

@@ -8,19 +8,19 @@ from transformers import AutoModelForCausalLM, AutoTokenizer
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.custom_code.task_loading import load_task
-from minrl.trainer.evaluation.metrics import ALL
-from minrl.trainer.evaluation.request import EvaluationRequest
-from minrl.trainer.evaluation.run import plan_evaluation, run_evaluation
-from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR
-from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, CODE_WARNINGS, TrialIdentity, TrialRecord
-from minrl.trainer.records.reevaluation import (
+from minrl.core.rollout import Verdict
+from minrl.records.cached_folders import BASE_RESPONSES_DIR
+from minrl.records.directory import AVERAGED_POLICY_DIR, CODE_WARNINGS, TrialIdentity, TrialRecord
+from minrl.records.reevaluation import (
     FINAL_EVAL_FILE,
     read_all_metric_lines,
     read_final_metrics,
 )
-from minrl.trainer.records.trial_ids import compute_trial_id
-from minrl.trainer.rollout import Verdict
+from minrl.trainer.custom_code.task_loading import load_task
+from minrl.trainer.evaluation.metrics import ALL
+from minrl.trainer.evaluation.request import EvaluationRequest
+from minrl.trainer.evaluation.run import plan_evaluation, run_evaluation
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.run import run_trial
 from tests.ids import is_same_experiment

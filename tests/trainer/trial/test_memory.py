@@ -7,8 +7,8 @@ import sys
 import pytest
 import torch
 
+from minrl.config.compose import compose
 from minrl.core import keys
-from minrl.trainer.config.compose import compose
 from minrl.trainer.trial import memory
 
 
@@ -38,7 +38,7 @@ def test_an_error_for_lack_of_memory_names_a_setting_and_others_stay() -> None:
 
 FREEING = """
 import sys, psutil, torch
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
 from minrl.trainer.trial import memory
 
 memory.TIGHT_MEMORY_SHARE = float(sys.argv[1])

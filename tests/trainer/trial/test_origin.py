@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 import yaml
 
-from minrl.trainer.config.trunks import embed_trunk_configs
+from minrl.config.trunks import embed_trunk_configs
+from minrl.records.directory import TrialIdentity, TrialRecord
+from minrl.records.origin import read_origin
+from minrl.records.reevaluation import read_final_metrics
 from minrl.trainer.custom_code.loading import SEARCH_FOLDER_ENV_VAR
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.origin import read_origin
-from minrl.trainer.records.reevaluation import read_final_metrics
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.run import run_trial
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from minrl.config.compose import compose
+from minrl.config.hub import find_cached_model_folder
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.hub import find_cached_model_folder
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.trial.build import build_components
@@ -25,7 +25,7 @@ WITHOUT_SYSTEM = (
     "[{{ m.role }}]{{ m.content }}{% endfor %}"
 )
 TASK = """
-from minrl.trainer.rollout import Problem, Verdict
+from minrl.core.rollout import Problem, Verdict
 
 class Spoken:
     def __init__(self, system=None, longest=3):

@@ -12,16 +12,16 @@ from typing import Any
 import pytest
 import torch
 
+from minrl.config import TrialConfig
 from minrl.core.errors import MachineError
-from minrl.trainer.config import TrialConfig
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.trainer.engines import deepspeed_state
 from minrl.trainer.engines.deepspeed_shard import DeepSpeedShard
 from minrl.trainer.engines.deepspeed_state import ShardState
 from minrl.trainer.engines.distributed import watcher
 from minrl.trainer.engines.distributed.launch import RankConfig
 from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
-from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
-from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from minrl.trainer.sampling.distributed import RankSampler
 from minrl.trainer.trial import build, rank_worker
 from minrl.trainer.trial.run import run_trial

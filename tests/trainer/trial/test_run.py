@@ -14,20 +14,20 @@ from pathlib import Path
 import pyarrow.parquet as pq
 import pytest
 
+from minrl.config import TrialConfig
+from minrl.config.preset_files import list_presets
 from minrl.core import keys
 from minrl.core.errors import ConfigError, MachineError
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.preset_files import list_presets
+from minrl.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.owner import HEARTBEAT_FILE, lock_trial_dir
+from minrl.records.stop_request import request_stop
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.data.order import ProblemOrder
-from minrl.trainer.records.content_hashes import weights_hash
-from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
-from minrl.trainer.records.owner import HEARTBEAT_FILE, lock_trial_dir
-from minrl.trainer.records.stop_request import request_stop
-from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.trainer.recording.content_hashes import weights_hash
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.run import run_trial
-from tests.trainer.records.sample_rows import read_samples
+from tests.records.sample_rows import read_samples
 
 Compose = Callable[..., TrialConfig]
 AT_REST = ("optim.lr=0", "trainer.steps=2")
@@ -533,7 +533,7 @@ def test_a_verifier_that_keeps_processes_is_closed_with_its_trial(
 def test_the_peak_is_that_of_this_process_since_the_trial_began() -> None:
     """Not of what it held before, nor of the process that started it: getrusage tells the larger of all three."""
     code = (
-        "from minrl.trainer.config.compose import compose; from minrl.trainer.trial.memory import "
+        "from minrl.config.compose import compose; from minrl.trainer.trial.memory import "
         "measure_peak_memory, free_memory_and_reset_peak\n"
         "config = compose([]); held = b'x' * 2**29; [before] = measure_peak_memory(config).values(); del held\n"
         "free_memory_and_reset_peak(config); print(before, *measure_peak_memory(config).values())"

@@ -5,9 +5,9 @@ import pytest
 
 from minrl import open_study
 from minrl.analysis.measures.problems import ProblemResults
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.reevaluation import read_final_metrics
-from minrl.trainer.rollout import Verdict
+from minrl.core.rollout import Verdict
+from minrl.records.directory import TrialRecord
+from minrl.records.reevaluation import read_final_metrics
 from minrl.trainer.tasks.math import MathTask
 from tests.small_model import small_settings, sums, write_model, write_rows
 

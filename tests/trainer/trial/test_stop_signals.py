@@ -14,12 +14,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from minrl.config import TrialConfig
 from minrl.core import keys
-from minrl.trainer.config import TrialConfig
+from minrl.records.directory import LifecycleState, TrialRecord
+from minrl.records.reevaluation import read_all_metric_lines
 from minrl.trainer.custom_code import stop_signals
 from minrl.trainer.custom_code.stop_signals import StopSignalInterrupt, forget_stop_signal, record_stop_signal
-from minrl.trainer.records.directory import LifecycleState, TrialRecord
-from minrl.trainer.records.reevaluation import read_all_metric_lines
 from tests.trainer.trial.evaluated_again import evaluate_again
 from tests.trainer.trial.test_run import run
 

@@ -5,9 +5,9 @@ import shutil
 import pytest
 
 from minrl import ConfigError
-from minrl.trainer.config.trunks import NO_FORKS, ForkPlan, embed_trunk_configs
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.config.trunks import NO_FORKS, ForkPlan, embed_trunk_configs
+from minrl.records.directory import TrialIdentity, TrialRecord
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from minrl.trainer.trial import run as running
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from tests.trainer.trial.test_run import numbers, policy

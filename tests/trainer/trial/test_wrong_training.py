@@ -3,13 +3,13 @@
 import pytest
 import torch
 
+from minrl.config.model import ModelConfig
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.model import ModelConfig
+from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.models.build import load_policy
 from minrl.trainer.models.lora import add_lora_adapters, checkpoint_state_dict, iter_policy_weights
 from minrl.trainer.models.lora_files import save_lora_policy
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.build import build_components
 from minrl.trainer.trial.run import run_trial

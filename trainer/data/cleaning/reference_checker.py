@@ -5,11 +5,11 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from importlib.metadata import PackageNotFoundError, version
 
+from minrl.core.rollout import Verdict
 from minrl.trainer.data.prepared import PreparedProblem
 from minrl.trainer.rewards.answers import Expects, Reference
 from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS
 from minrl.trainer.rewards.answers.pool import CheckerPool
-from minrl.trainer.rollout import Verdict
 
 # Includes the parser's runtime: another version reads references differently, and verdicts change.
 CHECKER_PACKAGES = ("math-verify", "latex2sympy2_extended", "sympy", "antlr4-python3-runtime")

@@ -9,11 +9,12 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from minrl.config.hub import is_hub_name, is_in_hub_cache, why_not_on_hub
 from minrl.core.errors import ConfigError, first_error_line
 from minrl.core.files import parse_user_path
 from minrl.core.notes import print_note_once
+from minrl.core.rollout import Problem
 from minrl.core.values import pluralize
-from minrl.trainer.config.hub import is_hub_name, is_in_hub_cache, why_not_on_hub
 from minrl.trainer.data.cleaning.counts import MAX_LOST_SHARE, CleaningLog, RowCounts
 from minrl.trainer.data.cleaning.duplicates import join_messages
 from minrl.trainer.data.cleaning.filters import (
@@ -65,7 +66,6 @@ from minrl.trainer.data.reference_checks import check_reference_answers
 from minrl.trainer.models.prompts import encode_prompt
 from minrl.trainer.models.templated_prompts import is_templated_prompt
 from minrl.trainer.rewards.answers.pool import CheckerPool, require_math_verify
-from minrl.trainer.rollout import Problem
 
 log = logging.getLogger(__name__)
 

@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from minrl.config import TaskConfig
 from minrl.core.errors import ConfigError, MissingError, did_you_mean
-from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code.task_loading import canonical_task_name, data_path_parameters, data_paths
 from minrl.trainer.data import columns
 from minrl.trainer.data.cleaning.counts import MAX_LOST_SHARE

@@ -10,11 +10,11 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
+from minrl.config.hub import is_hub_name, why_not_on_hub
 from minrl.core.errors import ConfigError, first_error_line
 from minrl.core.files import parse_user_path, read_json
 from minrl.core.installation import format_extra_install_command
 from minrl.core.tables import LazyTable, open_table
-from minrl.trainer.config.hub import is_hub_name, why_not_on_hub
 from minrl.trainer.data.column_detection import expand_nested_columns, format_row_preview, get_cell, resolve_column_name
 from minrl.trainer.data.columns import SPLITS
 from minrl.trainer.data.prepare.published_datasets import DatasetSpec

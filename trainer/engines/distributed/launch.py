@@ -18,6 +18,8 @@ from typing import Protocol
 
 import torch
 
+from minrl.config import TrialConfig
+from minrl.config.device import runs_on_gpu
 from minrl.core.code_copy import (
     CodeCopy,
     get_active_copy,
@@ -25,8 +27,6 @@ from minrl.core.code_copy import (
 from minrl.core.errors import ConfigError
 from minrl.core.gpus import VISIBLE_DEVICES_VARIABLE, read_visible_gpus
 from minrl.core.signals import STOP_SIGNALS
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.device import runs_on_gpu
 from minrl.trainer.custom_code.loading import get_code_search_folder
 
 EXIT_TIMEOUT_S = 15.0  # for a killed process, which may hang in the driver of a broken GPU

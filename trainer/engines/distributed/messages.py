@@ -14,7 +14,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from minrl.trainer.rollout import Episode, EpisodeHistory, Scores
+from minrl.core.rollout import Episode, EpisodeHistory, Scores
 
 
 @dataclass(frozen=True)

@@ -17,8 +17,8 @@ import torch.distributed as dist
 from torch import Tensor
 from torch.distributed import distributed_c10d
 
+from minrl.config.device import pick_device, runs_on_gpu
 from minrl.core.errors import MachineError
-from minrl.trainer.config.device import pick_device, runs_on_gpu
 from minrl.trainer.engines.distributed.error_reports import ErrorReport
 from minrl.trainer.engines.distributed.launch import RankConfig
 from minrl.trainer.engines.distributed.messages import serialize_message

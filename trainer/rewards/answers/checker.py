@@ -9,6 +9,7 @@ from functools import lru_cache
 
 from sympy import ShapeError
 
+from minrl.core.rollout import Verdict
 from minrl.trainer.rewards.answers import Expects, Reference, formulas
 from minrl.trainer.rewards.answers.boxed import extract_last_boxed
 from minrl.trainer.rewards.answers.compare import is_same_answer
@@ -33,7 +34,6 @@ from minrl.trainer.rewards.answers.parsed_answers import (
 )
 from minrl.trainer.rewards.answers.parsing import parse_answer, parse_reference
 from minrl.trainer.rewards.answers.quantities import find_number_in_sentence
-from minrl.trainer.rollout import Verdict
 
 _INTEGER = r"(\d{1,3}(?:,\d{3}){1,9}|\d{1,30})"
 _REMAINDER = re.compile(

@@ -9,10 +9,10 @@ from typing import Self
 
 from minrl.core.errors import MissingError
 from minrl.core.installation import format_install_command
+from minrl.core.rollout import Verdict
 from minrl.trainer.rewards.answers import Reference
 from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS
 from minrl.trainer.rewards.answers.processes import GraderProcessPool, WorkerScript
-from minrl.trainer.rollout import Verdict
 
 CHECKER_SCRIPT = Path(__file__).with_name("worker.py")
 MATH_VERIFY_SCRIPT = Path(__file__).with_name("math_verify_worker.py")

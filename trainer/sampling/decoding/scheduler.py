@@ -9,7 +9,7 @@ import torch
 from numpy.random import Generator, Philox
 from torch import Tensor
 
-from minrl.trainer.config.sampling import DEFAULT_SAMPLING, SamplingOptions
+from minrl.config.sampling import DEFAULT_SAMPLING, SamplingOptions
 from minrl.trainer.models.packing import pack_by_token_budget
 from minrl.trainer.sampling.decoding.kv_cache import KVCache
 from minrl.trainer.sampling.decoding.network import NativeDecoder

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from itertools import chain
 
-from minrl.trainer.rollout import EpisodeHistory, Problem
+from minrl.core.rollout import EpisodeHistory, Problem
 
 
 def environment_key(problem: Problem) -> tuple[str, ...]:

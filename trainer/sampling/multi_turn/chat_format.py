@@ -14,11 +14,11 @@ from os.path import commonprefix
 from typing import TYPE_CHECKING, Any
 
 from minrl.core.errors import ConfigError, MissingError
+from minrl.core.rollout import PlayedTurn, Problem, ToolCall
 from minrl.trainer.custom_code.tools import ToolSchema
 from minrl.trainer.models.config_files import TURN_END_TOKENS
 from minrl.trainer.models.eos_tokens import find_template_end_token
 from minrl.trainer.models.prompts import has_chat_template, render_chat, template_supports_tools
-from minrl.trainer.rollout import PlayedTurn, Problem, ToolCall
 from minrl.trainer.sampling.multi_turn.tool_call_parsing import (
     JSON_IN_TAGS,
     KNOWN_TEMPLATES,

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
+from minrl.config import TaskConfig, TrialConfig
+from minrl.config.schema import EPISODE_LIMITS
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TaskConfig, TrialConfig
-from minrl.trainer.config.schema import EPISODE_LIMITS
+from minrl.core.rollout import Episode, Problem
 from minrl.trainer.custom_code.environment_class import load_environment_class
 from minrl.trainer.custom_code.loading import split_function_names
 from minrl.trainer.custom_code.tools import (
@@ -19,7 +20,6 @@ from minrl.trainer.custom_code.tools import (
     load_tool_schemas,
 )
 from minrl.trainer.models.prompts import encode_response_prefix, one_problem_per_chat_layout, set_tool_schemas
-from minrl.trainer.rollout import Episode, Problem
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase

@@ -10,11 +10,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 from minrl.core.errors import ConfigError
-from minrl.core.seeds import derive_seed
-from minrl.trainer.custom_code.open_episodes import close_episodes
-from minrl.trainer.models.eos_tokens import decode_transcript, first_turn_tokens
-from minrl.trainer.models.prompts import encode_prompt, encode_response_prefix, find_open_thinking_tag
-from minrl.trainer.rollout import (
+from minrl.core.rollout import (
     Episode,
     EpisodeHistory,
     Inserted,
@@ -24,6 +20,10 @@ from minrl.trainer.rollout import (
     ToolCall,
     append_observation,
 )
+from minrl.core.seeds import derive_seed
+from minrl.trainer.custom_code.open_episodes import close_episodes
+from minrl.trainer.models.eos_tokens import decode_transcript, first_turn_tokens
+from minrl.trainer.models.prompts import encode_prompt, encode_response_prefix, find_open_thinking_tag
 from minrl.trainer.sampling.multi_turn.branches import environment_key, find_parent_episode
 from minrl.trainer.sampling.multi_turn.check import check_prefix_length
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Inserted, Problem, Rollout, append_observation
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.models.prompt_lengths import encode_prompts_within_limit
 from minrl.trainer.models.prompts import with_thinking_tags
-from minrl.trainer.rollout import Inserted, Problem, Rollout, append_observation
 from minrl.trainer.sampling.multi_turn.context import EpisodeContext, start_episodes
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from minrl.core import keys
-from minrl.trainer.rollout import CallError, Group, Rollout
+from minrl.core.rollout import CallError, Group, Rollout
 
 ERROR_METRICS = {
     CallError.malformed: keys.EPISODE_MALFORMED_CALLS,

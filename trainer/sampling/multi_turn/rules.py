@@ -8,7 +8,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from minrl.trainer.config import TrialConfig
+from minrl.config import TrialConfig
 from minrl.trainer.custom_code.stop_signals import has_custom_grading
 from minrl.trainer.custom_code.tools import is_multi_turn_task
 from minrl.trainer.models.build import load_hf_config, load_tokenizer

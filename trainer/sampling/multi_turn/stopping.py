@@ -9,8 +9,8 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
-from minrl.trainer.config.sampling import SamplingOptions
-from minrl.trainer.rollout import Continuation, Problem
+from minrl.config.sampling import SamplingOptions
+from minrl.core.rollout import Continuation, Problem
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase

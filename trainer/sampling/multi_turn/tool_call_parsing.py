@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Any
 from jsonschema import Draft202012Validator
 from jsonschema.exceptions import best_match
 
+from minrl.core.rollout import CallError, ToolCall
 from minrl.trainer.custom_code.return_values import truncate_for_message
 from minrl.trainer.custom_code.tools import ToolSchema
 from minrl.trainer.models.thinking import text_after_thinking
-from minrl.trainer.rollout import CallError, ToolCall
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase

@@ -16,9 +16,10 @@ from functools import partial
 from textwrap import shorten
 from typing import Any
 
+from minrl.config import TaskConfig
+from minrl.config.choices import ToolErrors
 from minrl.core.errors import ConfigError, MachineError, ServiceError
-from minrl.trainer.config import TaskConfig
-from minrl.trainer.config.choices import ToolErrors
+from minrl.core.rollout import CallError, Episode, PlayedTurn, ToolCall, ToolError
 from minrl.trainer.custom_code.concurrent_calls import FailedCallError, is_async, run_calls_concurrently, run_in_thread
 from minrl.trainer.custom_code.loading import (
     MAX_ERROR_LENGTH,
@@ -40,7 +41,6 @@ from minrl.trainer.custom_code.tools import (
     find_episode_hook,
     load_all_tools,
 )
-from minrl.trainer.rollout import CallError, Episode, PlayedTurn, ToolCall, ToolError
 from minrl.trainer.sampling.multi_turn.time_limits import SharedClock
 
 TOOL_CRASH_ADVICE = (

@@ -18,11 +18,11 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Graded, Problem, Verdict
 from minrl.core.seeds import derive_seed
 from minrl.trainer.rewards.answers import ExtractionRule
 from minrl.trainer.rewards.answers.extraction import extract_answer, format_as_response
 from minrl.trainer.rewards.answers.processes import GraderProcessPool, WorkerScript
-from minrl.trainer.rollout import Graded, Problem, Verdict
 from minrl.trainer.tasks.environments import DETERMINISTIC_ENV
 from minrl.trainer.tasks.environments.gym_audit import check_dataset_config, check_dataset_name, require_gym_version
 from minrl.trainer.tasks.environments.gym_items import GymItem, GymRequest, generate_gym_items

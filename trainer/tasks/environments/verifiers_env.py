@@ -21,10 +21,10 @@ from typing import Any
 
 from minrl.core.errors import ConfigError, MissingError, did_you_mean
 from minrl.core.installation import format_install_command
+from minrl.core.rollout import CallError, Episode, Graded, PlayedTurn, Problem, ToolCall, Turn, Verdict
 from minrl.core.seeds import derive_seed
 from minrl.trainer.custom_code.loading import add_code_folders_to_sys_path, find_module_file
 from minrl.trainer.rewards.answers.processes import GraderProcessPool, WorkerScript
-from minrl.trainer.rollout import CallError, Episode, Graded, PlayedTurn, Problem, ToolCall, Turn, Verdict
 from minrl.trainer.tasks.environments import DETERMINISTIC_ENV
 from minrl.trainer.tasks.environments.verifiers_rows import (
     EnvironmentRow,

@@ -12,13 +12,15 @@ from pathlib import Path
 import torch
 from transformers import PreTrainedModel
 
+from minrl.config import EngineConfig, SftRecipe, TrialConfig, needs_base_training
+from minrl.config.choices import Attention
+from minrl.config.device import pick_device
 from minrl.core.allocator import keep_freed_memory
 from minrl.core.errors import ConfigError
 from minrl.core.files import reset_file_permissions, translate_disk_errors, write_json
+from minrl.core.rollout import Problem
 from minrl.core.seeds import derive_seed
-from minrl.trainer.config import EngineConfig, SftRecipe, TrialConfig, needs_base_training
-from minrl.trainer.config.choices import Attention
-from minrl.trainer.config.device import pick_device
+from minrl.records.cached_folders import ensure_cached_folder
 from minrl.trainer.custom_code.stop_signals import confirm_custom_results
 from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask, SupervisedTask, Task
@@ -27,9 +29,7 @@ from minrl.trainer.models.build import build_character_tokenizer, load_policy, l
 from minrl.trainer.models.packing import pack_by_token_budget
 from minrl.trainer.models.pretrained import find_pretrained_model
 from minrl.trainer.models.saving import copy_base_model_files, save_chat_template, save_model
-from minrl.trainer.records.cached_folders import ensure_cached_folder
-from minrl.trainer.records.trial_ids import base_model_hash
-from minrl.trainer.rollout import Problem
+from minrl.trainer.recording.trial_ids import base_model_hash
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from minrl.trainer.sampling.transformers_sampler import build_generation_config
 from minrl.trainer.tasks.arithmetic import ArithmeticTask

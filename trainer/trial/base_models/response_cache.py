@@ -12,16 +12,16 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import GeneratorBackend
-from minrl.trainer.config.compose import config_to_dict
-from minrl.trainer.config.sampling import eval_sampling_options
-from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR, ensure_cached_folder
-from minrl.trainer.records.content_hashes import hash_json
-from minrl.trainer.records.directory import BASE_WEIGHTS_KEY, TrialRecord
-from minrl.trainer.records.environment import collect_environment, with_code_and_model_versions
-from minrl.trainer.records.trial_ids import base_model_hash
-from minrl.trainer.rollout import Problem, Rollout
+from minrl.config import TrialConfig
+from minrl.config.choices import GeneratorBackend
+from minrl.config.compose import config_to_dict
+from minrl.config.sampling import eval_sampling_options
+from minrl.core.file_hashes import hash_json
+from minrl.core.rollout import Problem, Rollout
+from minrl.records.cached_folders import BASE_RESPONSES_DIR, ensure_cached_folder
+from minrl.records.directory import BASE_WEIGHTS_KEY, TrialRecord
+from minrl.trainer.recording.environment import collect_environment, with_code_and_model_versions
+from minrl.trainer.recording.trial_ids import base_model_hash
 from minrl.trainer.sampling import Sampler
 
 _FILE = "rollouts.parquet"

@@ -10,15 +10,15 @@ from dataclasses import asdict
 from itertools import islice
 from pathlib import Path
 
+from minrl.config import TrialConfig
 from minrl.core.errors import DamagedError
+from minrl.core.file_hashes import hash_json
 from minrl.core.files import read_json
 from minrl.core.package import stored_name
 from minrl.core.seeds import derive_seed
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.checksums import find_checksum_mismatches
-from minrl.trainer.records.content_hashes import hash_json
-from minrl.trainer.records.result_versions import toy_training_version
-from minrl.trainer.records.trial_ids import TRIAL_ONLY_SETTINGS
+from minrl.records.checksums import find_checksum_mismatches
+from minrl.records.result_versions import toy_training_version
+from minrl.trainer.recording.trial_ids import TRIAL_ONLY_SETTINGS
 from minrl.trainer.tasks.arithmetic import ArithmeticTask
 
 TRAINING_HASH_KEY = "training"  # key in report.json

@@ -7,13 +7,13 @@ import torch
 from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
 from minrl.core.notes import print_note_once
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.models.collate import collate_for_model
 from minrl.trainer.models.cpu_kernels import use_fast_cpu_kernels
 from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.prompts import encode_prompts, with_thinking_tags
 from minrl.trainer.models.thinking import close_open_thinking
-from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling.multi_turn.context import EpisodeContext, start_episodes
 from minrl.trainer.sampling.multi_turn.given_responses import finish_episode_with_text
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules

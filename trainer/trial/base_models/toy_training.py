@@ -16,12 +16,12 @@ from torch import Tensor
 from torch.nn import Parameter
 from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
+from minrl.config import BaseRecipe, TrialConfig
+from minrl.config.device import pick_device
+from minrl.core.rollout import Problem, Rollout
 from minrl.core.seeds import derive_seed
-from minrl.trainer.config import BaseRecipe, TrialConfig
-from minrl.trainer.config.device import pick_device
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.base_models.sft_loss import encode_sft_examples, sft_forward_backward, token_counts
 
 StepCallback = Callable[[int, int, float], None]  # step, maximum number of steps, loss

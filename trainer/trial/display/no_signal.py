@@ -14,10 +14,10 @@ from pathlib import Path
 from statistics import fmean
 from typing import Any
 
+from minrl.config.compose import flatten_config_dict
 from minrl.core import keys
 from minrl.core.errors import DamagedError
-from minrl.trainer.config.compose import flatten_config_dict
-from minrl.trainer.records.directory import CODE_WARNINGS, TrialRecord, TrialStatus
+from minrl.records.directory import CODE_WARNINGS, TrialRecord, TrialStatus
 
 Metrics = Mapping[str, float]
 

@@ -14,7 +14,7 @@ from minrl.core.durations import format_clock
 from minrl.core.guessed_verdicts import MEAN_SCORE_NOTE
 from minrl.core.nonfatal import open_display, warn_on_error
 from minrl.core.run_score import Measure, choose_measure
-from minrl.trainer.records.directory import MetricLine, TrialStatus
+from minrl.records.directory import MetricLine, TrialStatus
 
 STEP_COLUMNS = (  # heading, metric, format
     ("reward", keys.REWARD_MEAN, "+.3f"),

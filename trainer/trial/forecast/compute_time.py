@@ -11,17 +11,17 @@ import math
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
-from minrl.trainer.config import TrialConfig, dynamic_sampling, every_rank_samples
-from minrl.trainer.config.accelerators import Accelerator
-from minrl.trainer.config.choices import GeneratorBackend, Rejected
-from minrl.trainer.config.evaluation import (
+from minrl.config import TrialConfig, dynamic_sampling, every_rank_samples
+from minrl.config.accelerators import Accelerator
+from minrl.config.choices import GeneratorBackend, Rejected
+from minrl.config.evaluation import (
     count_final_responses,
     count_greedy_responses,
     list_final_response_counts,
     weight_averaging_power,
 )
-from minrl.trainer.config.evaluation_steps import list_early_steps
-from minrl.trainer.config.required_passes import (
+from minrl.config.evaluation_steps import list_early_steps
+from minrl.config.required_passes import (
     count_scored_responses,
     needs_old_logprobs,
     needs_reference_model,
@@ -29,7 +29,7 @@ from minrl.trainer.config.required_passes import (
     skips_zero_variance_groups,
     uses_partial_scoring,
 )
-from minrl.trainer.config.sampling import problems_per_sampler_call
+from minrl.config.sampling import problems_per_sampler_call
 from minrl.trainer.models.decoder_shape import DecoderShape, Precision, count_recomputed_layers
 from minrl.trainer.models.prompt_sharing import count_stored_tokens
 from minrl.trainer.rewards.overlap import grades_in_background

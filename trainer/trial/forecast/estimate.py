@@ -3,9 +3,9 @@
 import math
 from dataclasses import dataclass, replace
 
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.accelerators import ACCELERATORS, Accelerator
-from minrl.trainer.config.choices import EngineBackend, Offload
+from minrl.config import TrialConfig
+from minrl.config.accelerators import ACCELERATORS, Accelerator
+from minrl.config.choices import EngineBackend, Offload
 from minrl.trainer.evaluation.size import saves_last_checkpoint
 from minrl.trainer.models.decoder_shape import DecoderShape
 from minrl.trainer.trial.forecast.compute_time import (

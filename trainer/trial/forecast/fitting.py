@@ -4,11 +4,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from minrl.config import ConfigError, TrialConfig
+from minrl.config.choices import EngineBackend, GeneratorBackend, Offload
+from minrl.config.schema import FITTED_KEYS
+from minrl.config.validate import validate_config
 from minrl.core.values import format_scalar
-from minrl.trainer.config import ConfigError, TrialConfig
-from minrl.trainer.config.choices import EngineBackend, GeneratorBackend, Offload
-from minrl.trainer.config.schema import FITTED_KEYS
-from minrl.trainer.config.validate import validate_config
 
 Settings = Mapping[str, Any]
 MemoryOption = Sequence[Settings]  # settings of one kind; each saves more memory than the one before

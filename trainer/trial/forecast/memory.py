@@ -15,12 +15,12 @@ tokens does not reach.
 import math
 from dataclasses import astuple, dataclass
 
-from minrl.trainer.config import ModelConfig, TrialConfig
-from minrl.trainer.config.accelerators import Accelerator
-from minrl.trainer.config.choices import Baseline, Dtype, EngineBackend, GeneratorBackend, Objective, Offload
-from minrl.trainer.config.evaluation import weight_averaging_power
-from minrl.trainer.config.schema import uses_vllm_sleep
-from minrl.trainer.config.trunks import trunks_by_setting
+from minrl.config import ModelConfig, TrialConfig
+from minrl.config.accelerators import Accelerator
+from minrl.config.choices import Baseline, Dtype, EngineBackend, GeneratorBackend, Objective, Offload
+from minrl.config.evaluation import weight_averaging_power
+from minrl.config.schema import uses_vllm_sleep
+from minrl.config.trunks import trunks_by_setting
 from minrl.trainer.models.attention_choice import AttentionKind, choose_attention, is_flash_attn_installed
 from minrl.trainer.models.decoder_shape import DecoderShape, Precision, StoredBytes, estimate_stored_bytes
 from minrl.trainer.models.prompt_lengths import peak_tokens_in_flight

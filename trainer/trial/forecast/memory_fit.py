@@ -6,10 +6,10 @@ Dry runs, the checks before a start and out-of-memory errors all get their advic
 import math
 from dataclasses import dataclass, replace
 
+from minrl.config import TrialConfig
+from minrl.config.accelerators import Accelerator
+from minrl.config.choices import GeneratorBackend
 from minrl.core.machine_check import format_bytes
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.accelerators import Accelerator
-from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.models.decoder_shape import DecoderShape
 from minrl.trainer.sampling.vllm_limits import WORKSPACE_BYTES
 from minrl.trainer.trial.forecast.compute_time import max_concurrent_responses

@@ -2,8 +2,8 @@
 
 import math
 
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import Offload
+from minrl.config import TrialConfig
+from minrl.config.choices import Offload
 
 
 def estimate_offloaded_bytes(config: TrialConfig, trained: int, largest: int, weight_bytes: int) -> float:

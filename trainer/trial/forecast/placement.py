@@ -4,8 +4,8 @@ Ray starts trials on the same GPU as long as their reserved shares add up to at 
 share of the memory that it needs (`Estimate.gpu_share`), so that all of them fit.
 """
 
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.accelerators import MachineSpec
+from minrl.config import TrialConfig
+from minrl.config.accelerators import MachineSpec
 
 ROUNDING_TOLERANCE = 1e-6  # 1 / 0.1 is a little less than 10 in floating point
 

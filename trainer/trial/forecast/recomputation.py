@@ -7,10 +7,10 @@ only `engine.fit_to_gpu`, so they are the same on every machine.
 from collections.abc import Iterator
 from dataclasses import replace
 
+from minrl.config import TrialConfig
+from minrl.config.accelerators import ACCELERATORS, Accelerator
+from minrl.config.schema import FITTED_KEYS
 from minrl.core.values import format_scalar
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.accelerators import ACCELERATORS, Accelerator
-from minrl.trainer.config.schema import FITTED_KEYS
 from minrl.trainer.models.decoder_shape import DecoderShape, count_recomputed_layers
 from minrl.trainer.trial.forecast.fitting import Settings, get_setting, with_settings
 from minrl.trainer.trial.forecast.memory import (

@@ -7,7 +7,7 @@ import math
 from dataclasses import dataclass
 from statistics import NormalDist
 
-from minrl.trainer.config import TrialConfig, is_pretrained
+from minrl.config import TrialConfig, is_pretrained
 
 PROMPT_TOKENS = 128  # a competition problem with its chat template
 # Lengths are log-normal, and are cut off at the limit. The medians reproduce the logs' mean lengths, and the standard

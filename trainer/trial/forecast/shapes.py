@@ -14,14 +14,14 @@ from dataclasses import asdict, replace
 from functools import cache
 from pathlib import Path
 
+from minrl.config import ModelConfig
+from minrl.config.check_cache import run_cached_check
+from minrl.config.choices import Architecture
+from minrl.config.hub import download_model_config, find_cached_file, is_hub_name
+from minrl.config.model import list_model_paths
+from minrl.config.run_names import TOY_VOCAB_SIZE
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.files import parse_user_path
-from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.check_cache import run_cached_check
-from minrl.trainer.config.choices import Architecture
-from minrl.trainer.config.hub import download_model_config, find_cached_file, is_hub_name
-from minrl.trainer.config.model import list_model_paths
-from minrl.trainer.config.run_names import TOY_VOCAB_SIZE
 from minrl.trainer.models.config_files import supports_prefix_tree
 from minrl.trainer.models.decoder_shape import DecoderShape, parse_decoder_shape
 

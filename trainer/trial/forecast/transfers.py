@@ -1,8 +1,8 @@
 """Estimates what a large trial needs of the links between its GPUs, and of its disk."""
 
+from minrl.config import TrialConfig
 from minrl.core.machine_check import format_bytes
 from minrl.core.values import pluralize
-from minrl.trainer.config import TrialConfig
 from minrl.trainer.trial.forecast.compute_time import StepWork, count_update_passes
 from minrl.trainer.trial.forecast.memory import computes_in_bfloat16
 

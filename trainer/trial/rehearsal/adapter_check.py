@@ -9,9 +9,9 @@ from dataclasses import dataclass, replace
 
 import torch
 
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.sampling import train_sampling_options
-from minrl.trainer.rollout import Continuation, Rollout
+from minrl.config import TrialConfig
+from minrl.config.sampling import train_sampling_options
+from minrl.core.rollout import Continuation, Rollout
 from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.step.sync_check import FLOAT32_TOLERANCE
 from minrl.trainer.trial.rehearsal.job import RehearsalError

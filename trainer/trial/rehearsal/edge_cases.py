@@ -8,10 +8,12 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from minrl.config import TrialConfig
+from minrl.config.choices import GeneratorBackend
+from minrl.config.sampling import MIN_PROBLEMS_PER_CALL, train_sampling_options
 from minrl.core.machine_check import format_bytes
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import GeneratorBackend
-from minrl.trainer.config.sampling import MIN_PROBLEMS_PER_CALL, train_sampling_options
+from minrl.core.rollout import Problem, Rollout
+from minrl.records.directory import TrialRecord
 from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.custom_code.task_loading import modules_named_in_task_params
@@ -21,10 +23,8 @@ from minrl.trainer.loop import train_step
 from minrl.trainer.models.build import load_hf_config
 from minrl.trainer.models.prompt_lengths import compute_length_limits, get_context_length
 from minrl.trainer.models.prompts import encode_prompt, encode_prompts, with_thinking_tags
-from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.rewards.correctness import reject_guessed_verdicts
-from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.step.components import TrialComponents

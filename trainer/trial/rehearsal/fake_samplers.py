@@ -7,11 +7,11 @@ from itertools import cycle, islice
 from torch import Tensor
 from transformers import PreTrainedTokenizerBase
 
-from minrl.trainer.config.sampling import SamplingOptions
+from minrl.config.sampling import SamplingOptions
+from minrl.core.rollout import Continuation, Group, Problem, Rollout, Verdict
 from minrl.trainer.models.eos_tokens import decode_response
 from minrl.trainer.models.prompt_lengths import LengthLimits, encode_prompts_within_limit
 from minrl.trainer.models.prompts import with_thinking_tags
-from minrl.trainer.rollout import Continuation, Group, Problem, Rollout, Verdict
 from minrl.trainer.step.components import TrialComponents
 
 Regrade = Callable[[list[Group]], list[Group]]

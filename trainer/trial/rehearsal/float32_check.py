@@ -8,9 +8,9 @@ from pathlib import Path
 import torch
 from torch import Tensor
 
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.device import pick_device
-from minrl.trainer.config.machine import ADAPTER_DIR
+from minrl.config import TrialConfig
+from minrl.config.device import pick_device
+from minrl.config.machine import ADAPTER_DIR
 from minrl.trainer.models.attention import get_compute_dtype
 from minrl.trainer.trial.rehearsal.float32_model import Float32Model, load_float32_model
 from minrl.trainer.trial.rehearsal.gradients import ALL_PARAMETERS, GradientDeviation, GradientSketch, compare_gradients

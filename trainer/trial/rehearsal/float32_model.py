@@ -12,12 +12,12 @@ from pathlib import Path
 import torch
 from torch import Tensor, nn
 
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import Denominator, LossAggMode, Ratio
-from minrl.trainer.config.device import runs_on_gpu
+from minrl.config import TrialConfig
+from minrl.config.choices import Denominator, LossAggMode, Ratio
+from minrl.config.device import runs_on_gpu
+from minrl.core.rollout import Rollout
 from minrl.trainer.models.adapter_names import find_training_adapter
 from minrl.trainer.models.loading import load_checked_model
-from minrl.trainer.rollout import Rollout
 from minrl.trainer.trial.rehearsal.gradients import GradientSketch, sketch_gradient
 from minrl.trainer.trial.rehearsal.probe_batch import CLIP_HIGH, CLIP_LOW, ProbeBatch
 

@@ -9,8 +9,8 @@ import torch
 from torch import Tensor
 from transformers import AutoModelForCausalLM, PreTrainedModel
 
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.device import pick_device
+from minrl.config import TrialConfig
+from minrl.config.device import pick_device
 from minrl.trainer.models.attention import get_compute_dtype
 from minrl.trainer.models.build import load_hf_config
 from minrl.trainer.models.fused_kernels import enable_fused_kernels

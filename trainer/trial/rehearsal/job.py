@@ -11,9 +11,9 @@ from typing import Any, TextIO
 
 import psutil
 
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.directory import TrialIdentity
-from minrl.trainer.records.tracking.store import MlflowTarget
+from minrl.config import TrialConfig
+from minrl.records.directory import TrialIdentity
+from minrl.records.tracking.store import MlflowTarget
 
 
 @dataclass(frozen=True)

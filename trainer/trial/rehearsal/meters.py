@@ -10,7 +10,7 @@ import torch
 from torch._dynamo.utils import calculate_time_spent
 
 from minrl.core.allocator import release_memory
-from minrl.trainer.rollout import CallError, Group
+from minrl.core.rollout import CallError, Group
 from minrl.trainer.step.timer import PHASE_LABELS
 from minrl.trainer.trial.rehearsal.job import process_tree_resident_bytes
 

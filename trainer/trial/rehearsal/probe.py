@@ -14,9 +14,10 @@ from torch.nn.attention import SDPBackend, sdpa_kernel
 from torch.optim.optimizer import register_optimizer_step_pre_hook
 from transformers import PreTrainedModel
 
+from minrl.config import TrialConfig
+from minrl.config.choices import Attention, Baseline, Dtype
 from minrl.core import keys
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import Attention, Baseline, Dtype
+from minrl.core.rollout import Scores, Scoring
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.optimizers import BUILT_IN_OPTIMIZERS
 from minrl.trainer.engines.torch_engine import TorchEngine
@@ -25,7 +26,6 @@ from minrl.trainer.models.build import load_policy_for_training
 from minrl.trainer.models.lora import add_lora_adapters, load_checkpoint_state_dict, trainable_parameters
 from minrl.trainer.models.prompt_sharing import count_group_tokens
 from minrl.trainer.models.varlen_attention import VARLEN_ATTENTION
-from minrl.trainer.rollout import Scores, Scoring
 from minrl.trainer.trial.rehearsal.gradients import GradientSketch, sketch_gradient
 from minrl.trainer.trial.rehearsal.probe_batch import GROUP_SIZE, ProbeBatch
 

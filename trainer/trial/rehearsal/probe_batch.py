@@ -8,10 +8,10 @@ from itertools import cycle, islice
 import torch
 from torch import Tensor
 
+from minrl.config import AlgorithmConfig, TrialConfig
+from minrl.config.choices import Ratio
+from minrl.core.rollout import Inserted, Rollout
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
-from minrl.trainer.config import AlgorithmConfig, TrialConfig
-from minrl.trainer.config.choices import Ratio
-from minrl.trainer.rollout import Inserted, Rollout
 
 GROUPS_PER_RANK, GROUP_SIZE = 4, 3
 PROMPT_TOKENS = 32

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from torch import nn
 
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.machine import ADAPTER_DIR
+from minrl.config import TrialConfig
+from minrl.config.machine import ADAPTER_DIR
 from minrl.trainer.engines import Engine
 from minrl.trainer.models.adapter_weights import NamedWeights, merge_adapters
 from minrl.trainer.trial.rehearsal.float32_model import load_float32_model

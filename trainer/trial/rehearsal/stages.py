@@ -19,14 +19,17 @@ from dataclasses import replace
 from pathlib import Path
 from typing import cast
 
+from minrl.config import is_pretrained
+from minrl.config.choices import GeneratorBackend
+from minrl.config.device import runs_on_gpu
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DivergedError, MachineError
 from minrl.core.file_sizes import measure_size
 from minrl.core.guessed_verdicts import has_guessed_verdicts
+from minrl.core.rollout import Group, Rollout
 from minrl.core.values import join_truncated
-from minrl.trainer.config import is_pretrained
-from minrl.trainer.config.choices import GeneratorBackend
-from minrl.trainer.config.device import runs_on_gpu
+from minrl.records.directory import AVERAGED_POLICY_DIR, CODE_WARNINGS, LifecycleState, TrialRecord, TrialStatus
+from minrl.records.owner import lock_trial_dir
 from minrl.trainer.custom_code.isolation import reset_custom_modules
 from minrl.trainer.custom_code.loading import add_code_folders_to_sys_path
 from minrl.trainer.custom_code.open_episodes import close_episodes
@@ -34,9 +37,6 @@ from minrl.trainer.custom_code.tools import load_tool_schemas
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.engines.distributed.launch import exit_when_parent_dies
 from minrl.trainer.models.build import load_tokenizer
-from minrl.trainer.records.directory import AVERAGED_POLICY_DIR, CODE_WARNINGS, LifecycleState, TrialRecord, TrialStatus
-from minrl.trainer.records.owner import lock_trial_dir
-from minrl.trainer.rollout import Group, Rollout
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial import memory

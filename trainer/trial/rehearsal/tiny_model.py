@@ -5,10 +5,10 @@ from pathlib import Path
 import torch
 from transformers import AutoModelForCausalLM, PreTrainedConfig, PreTrainedModel, PreTrainedTokenizerBase
 
+from minrl.config import ModelConfig
+from minrl.config.choices import Architecture
+from minrl.config.pretrained import HUB_NAMES
 from minrl.core.errors import MissingError
-from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.choices import Architecture
-from minrl.trainer.config.pretrained import HUB_NAMES
 from minrl.trainer.data.check import find_model_files
 from minrl.trainer.models.build import build_hf_config, load_hf_config, load_tokenizer
 from minrl.trainer.models.eos_tokens import get_eos_token_ids, read_generation_config

@@ -21,12 +21,12 @@ from minrl.analysis.runs.samples import read_samples
 from minrl.analysis.runs.source import open_source
 from minrl.analysis.runs.stores.folders import FolderStore
 from minrl.analysis.runs.stores.open import open_store
+from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records import reevaluation
-from minrl.trainer.records.directory import (
+from minrl.records import reevaluation
+from minrl.records.directory import (
     MIRROR_FILE,
     SUPERSEDED_DIR,
     LifecycleState,
@@ -35,9 +35,9 @@ from minrl.trainer.records.directory import (
     TrialRecord,
     TrialStatus,
 )
-from minrl.trainer.records.plan import read_plan, write_plan
-from minrl.trainer.records.tracking.parent import ensure_sweep_run, sync_sweep_to_mlflow
-from minrl.trainer.records.tracking.store import MlflowTarget, prepare_mlflow_store
+from minrl.records.plan import read_plan, write_plan
+from minrl.records.tracking.parent import ensure_sweep_run, sync_sweep_to_mlflow
+from minrl.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from tests.analysis.runs.stores.readers import assert_equal, assert_equal_readers, read
 from tests.ports import free_port
 
@@ -79,9 +79,7 @@ def written(tmp_path_factory: pytest.TempPathFactory, initialised_database: Path
     records = [trial(runs_dir / "s" / f"{name}-{name}", state) for name, state in STATES.items()]
     records[2].append_metrics(2, {ACCURACY: 0.9})  # a step that is logged twice
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(
-            "minrl.trainer.records.tracking.mirror.read_samples_table", lambda record: None
-        )  # needs all columns
+        patch.setattr("minrl.records.tracking.mirror.read_samples_table", lambda record: None)  # needs all columns
         tracking = MlflowTarget(uri, ensure_sweep_run(uri, "s", plan(runs_dir / "s", *STATES, "waiting")))
         for accuracy in (0.1, 0.7):  # the second evaluation replaces the trial's run
             reevaluation.write_final_evaluation(records[0], MetricLine(2, 5, {FINAL: accuracy}), {"k": 8}, [])

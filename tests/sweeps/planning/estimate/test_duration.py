@@ -7,8 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from minrl.config import ProgramConfig
+from minrl.config.compose import compose
+from minrl.config.evaluation_steps import is_evaluated_after
 from minrl.core import keys
 from minrl.core.host import available_cores
+from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.estimate.duration import (
     compute_local_concurrency,
@@ -20,10 +24,6 @@ from minrl.sweeps.planning.estimate.needs import estimate_local_seconds
 from minrl.sweeps.planning.estimate.totals import describe_cost
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.planning.trials import PlannedTrial, build_plan, expand_to_trials, write_plan
-from minrl.trainer.config import ProgramConfig
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.evaluation_steps import is_evaluated_after
-from minrl.trainer.records.directory import LifecycleState, TrialRecord, TrialStatus
 from tests.model_configs import write_model_config
 
 PLANNED = TrialRow("grpo", 0, {}, "id", Path("x"), TrialState.planned, 0, 10)

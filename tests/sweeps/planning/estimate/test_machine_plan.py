@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from minrl.config.accelerators import identify_accelerator
 from minrl.core.durations import format_duration
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.estimate.needs import group_variants_by_estimate
 from minrl.sweeps.planning.trials import expand_to_trials
-from minrl.trainer.config.accelerators import identify_accelerator
 from tests.mock_gpus import MockGpus
 
 WriteSpec = Callable[..., Path]

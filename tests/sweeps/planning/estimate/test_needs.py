@@ -8,14 +8,14 @@ import pytest
 import torch
 from rich.console import Console
 
+from minrl.config.compose import compose
+from minrl.config.machine import check_enough_gpus, describe_slow_bfloat16
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.machine_check import format_bytes
 from minrl.sweeps.file.spec import GpuPrice, load_spec
 from minrl.sweeps.planning.estimate.needs import describe_disk_needs, group_variants_by_estimate, print_setting_warnings
 from minrl.sweeps.planning.estimate.totals import describe_gpu_cost, forecast_sweep_totals
 from minrl.sweeps.planning.trials import expand_to_trials
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.machine import check_enough_gpus, describe_slow_bfloat16
 
 WriteSpec = Callable[..., Path]
 Minrl = Callable[..., tuple[int, str]]
@@ -126,10 +126,10 @@ def test_missing_inputs_raise_unless_they_are_collected(write_spec: WriteSpec) -
 def test_bfloat16_on_an_unsupported_cpu_warns_once(write_spec: WriteSpec, monkeypatch: pytest.MonkeyPatch) -> None:
     trials = expand_to_trials(load_spec(write_spec(overrides=["engine.dtype=bfloat16"], seeds=[0, 1])))
     for can, count in ((False, 1), (True, 0)):
-        monkeypatch.setattr("minrl.trainer.config.machine.cpu_supports_bfloat16", lambda can=can: can)
+        monkeypatch.setattr("minrl.config.machine.cpu_supports_bfloat16", lambda can=can: can)
         console = Console(file=StringIO(), width=200)
         print_setting_warnings(trials, console)
         assert console.file.getvalue().count("warning: engine.dtype=bfloat16 is slower than float32") == count
-    monkeypatch.setattr("minrl.trainer.config.machine.cpu_supports_bfloat16", lambda: False)
+    monkeypatch.setattr("minrl.config.machine.cpu_supports_bfloat16", lambda: False)
     assert describe_slow_bfloat16(compose(["scale=smollm2_135m"])) is None
     assert describe_slow_bfloat16(compose(["engine.dtype=bfloat16", "resources.gpus=1"])) is None

@@ -14,11 +14,11 @@ from pathlib import Path
 
 import pytest
 
+from minrl.records.directory import TrialRecord
+from minrl.records.result_versions import RESULTS_VERSION
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
 from minrl.sweeps.ray_tune.clusters.jobs import EXCLUDED_FOLDERS
 from minrl.sweeps.storage.stopping import STOP_FILE
-from minrl.trainer.records.directory import TrialRecord
-from minrl.trainer.records.result_versions import RESULTS_VERSION
 from tests.ports import free_port, wait_for_port
 from tests.sweeps.conftest import ROOT, command_environment, start_minrl, start_python
 from tests.sweeps.ray_nodes import SIGNED, head
@@ -85,7 +85,7 @@ def test_a_sweep_continues_without_the_submitting_machine(
     # Sent from code that no node has: the packages lie where the command is given, and so count before the others.
     changed = tmp_path / "code"
     shutil.copytree(ROOT / "minrl", changed / "minrl", ignore=shutil.ignore_patterns("__pycache__", *EXCLUDED_FOLDERS))
-    results = changed / "minrl" / "trainer" / "records" / "result_versions.py"
+    results = changed / "minrl" / "records" / "result_versions.py"
     results.write_text(results.read_text().replace(RESULTS_VERSION, "sent"))
     submit[1] = str(tmp_path / "small.yaml")
     sender = start_python(submit, changed)

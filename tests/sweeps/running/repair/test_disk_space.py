@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from minrl.core.file_sizes import measure_size
+from minrl.records.directory import LifecycleState, TrialRecord
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.running.repair.disk_space import remove_weights
-from minrl.trainer.records.directory import LifecycleState, TrialRecord
 from tests.sweeps.changing.shell_study import ShellStudy
 from tests.sweeps.conftest import SECOND_LONG
 

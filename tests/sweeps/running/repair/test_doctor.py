@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from minrl.records.cached_folders import BASE_RESPONSES_DIR
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR
-from minrl.trainer.records.directory import TrialRecord
 
 Minrl = Callable[..., tuple[int, str]]
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from minrl.records.backup import BACKUP_FILE, update_backup
 from minrl.sweeps.running.workers.leases import LeaseManager
 from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.trainer.records.backup import BACKUP_FILE, update_backup
 from tests.sweeps.changing.shell_study import TRAIN, ShellStudy
 
 

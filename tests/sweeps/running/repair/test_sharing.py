@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 from mlflow import MlflowClient
 
+from minrl.config.compose import compose
 from minrl.core import keys
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.tracking.store import MlflowTarget
 from minrl.sweeps.running.central_mirror import mirror_trials_to_mlflow
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
-from minrl.trainer.records.tracking.store import MlflowTarget
-from minrl.trainer.records.trial_ids import compute_trial_id
+from minrl.trainer.recording.trial_ids import compute_trial_id
 
 
 def _done(path: Path, seed: int) -> Path:

@@ -15,14 +15,14 @@ from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.result_versions import RESULTS_VERSION
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
 from minrl.sweeps.running.locks import lock_sweep
 from minrl.sweeps.running.repair.faults import repair_fault
 from minrl.sweeps.running.repair.store_faults import find_mlflow_faults
 from minrl.sweeps.running.repair.syncing import sync_to_mlflow
-from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
-from minrl.trainer.records.result_versions import RESULTS_VERSION
 
 SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorithm=grpo",)}, seeds=(0, 1, 2))
 STEPS = 5
@@ -222,7 +222,7 @@ def test_a_rejected_metric_costs_only_itself_and_is_not_reported_as_sent(
         log_batch(client, run_id, metrics, **other)
 
     monkeypatch.setattr(MlflowClient, "log_batch", reject_entropy)
-    monkeypatch.setattr("minrl.trainer.records.tracking.sending.parse_sqlite_path", lambda _: None)  # as for a server
+    monkeypatch.setattr("minrl.records.tracking.sending.parse_sqlite_path", lambda _: None)  # as for a server
     code, (line,) = synced("small")
     assert (code, line.startswith("small: 10 points"), "still lacks 10 points of 2 trials" in line) == (1, True, True)
     assert "MLflow rejects 'rollout/entropy' (not here)" in caplog.text

@@ -10,6 +10,7 @@ from threading import Event
 import pytest
 
 from minrl.core.files import write_json
+from minrl.records.owner import HEARTBEAT_TIMEOUT_S
 from minrl.sweeps.storage import presence
 from minrl.sweeps.storage.presence import (
     PROCESS_FILE,
@@ -21,7 +22,6 @@ from minrl.sweeps.storage.presence import (
 )
 from minrl.sweeps.storage.shared_folder import WORKERS_DIR, SharedFolder
 from minrl.sweeps.storage.stopping import STOP_FILE, is_sweep_stop_requested
-from minrl.trainer.records.owner import HEARTBEAT_TIMEOUT_S
 
 FAR = "far.away-1-00000000"
 

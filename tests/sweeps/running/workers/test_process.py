@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from minrl.config import ProgramConfig
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord
 from minrl.sweeps.planning.commands import build_configs_by_seed
 from minrl.sweeps.running.job import TrialJob
 from minrl.sweeps.running.workers.process import PROCESS_DIED_MESSAGE, TrialProcess, TrialProcessResult
-from minrl.trainer.config import ProgramConfig
-from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord
-from minrl.trainer.records.input_hashes import hash_trial_inputs
+from minrl.trainer.recording.input_hashes import hash_trial_inputs
 
 pytestmark = pytest.mark.long
 

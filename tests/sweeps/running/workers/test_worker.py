@@ -9,10 +9,10 @@ from pathlib import Path
 import psutil
 import pytest
 
+from minrl.records.directory import CRASH_COUNT_KEY, TrialRecord
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
 from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.trainer.records.directory import CRASH_COUNT_KEY, TrialRecord
 from tests.command import Started
 from tests.sweeps.object_store import BUCKET, object_store
 from tests.sweeps.same_trials import assert_mirror_is_whole, assert_same_trials

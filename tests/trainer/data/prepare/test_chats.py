@@ -8,10 +8,10 @@ import pyarrow.parquet as pq
 import pytest
 
 from minrl.core.errors import ConfigError
+from minrl.core.rollout import Problem
 from minrl.trainer.data.column_detection import parse_chat_prompt
 from minrl.trainer.data.overlap import find_leaked_problems
 from minrl.trainer.data.prepare.prepare import PrepareRequest, prepare_dataset
-from minrl.trainer.rollout import Problem
 from minrl.trainer.tasks.math import MathTask
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")

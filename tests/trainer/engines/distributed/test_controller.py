@@ -12,8 +12,8 @@ import pytest
 import torch
 import torch.distributed as dist
 
+from minrl.config import TrialConfig
 from minrl.core.errors import ConfigError, MachineError, RankDiedError
-from minrl.trainer.config import TrialConfig
 from minrl.trainer.engines.distributed import process_group, watcher
 from minrl.trainer.engines.distributed.error_reports import ErrorReport, find_error_report
 from minrl.trainer.engines.distributed.launch import RankConfig

@@ -5,8 +5,8 @@ import pickle
 import pytest
 import torch
 
+from minrl.core.rollout import Scores
 from minrl.trainer.engines.distributed.messages import serialize_message
-from minrl.trainer.rollout import Scores
 
 
 @pytest.mark.parametrize("lengths", [(3, 1, 5), (2, 0), ()])

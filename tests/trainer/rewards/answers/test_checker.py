@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from minrl.core.rollout import Verdict
 from minrl.trainer.rewards.answers import Expects, Reference
 from minrl.trainer.rewards.answers.forms import make_equivalent_forms, make_near_misses
 from minrl.trainer.rewards.answers.pool import CheckerPool
-from minrl.trainer.rollout import Verdict
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
 

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from minrl.core.rollout import Verdict
 from minrl.trainer.rewards.answers import Expects, Reference, processes
 from minrl.trainer.rewards.answers.pool import CHECKER_SCRIPT, CheckerPool, ReferenceAndAnswer
 from minrl.trainer.rewards.answers.processes import WorkerError, _GraderProcess
-from minrl.trainer.rollout import Verdict
 
 pytestmark = pytest.mark.long
 pytest.importorskip("math_verify", reason="needs Math-Verify")

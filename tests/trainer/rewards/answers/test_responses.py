@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from minrl.core.rollout import Verdict
 from minrl.trainer.rewards.answers import Expects, ExtractionRule, Reference
 from minrl.trainer.rewards.answers.extraction import extract_answer
 from minrl.trainer.rewards.answers.pool import CheckerPool
-from minrl.trainer.rollout import Verdict
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
 pytestmark = pytest.mark.usefixtures("checked_here")

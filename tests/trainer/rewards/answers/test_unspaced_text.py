@@ -2,11 +2,11 @@
 
 import pytest
 
+from minrl.core.rollout import Verdict
 from minrl.trainer.rewards.answers import Expects, ExtractionRule, Reference
 from minrl.trainer.rewards.answers.checker import grade_answer
 from minrl.trainer.rewards.answers.extraction import extract_answer
 from minrl.trainer.rewards.answers.unspaced_text import separate_numbers
-from minrl.trainer.rollout import Verdict
 
 
 @pytest.mark.parametrize(

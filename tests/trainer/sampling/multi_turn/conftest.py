@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.custom_code.open_episodes import OPEN_EPISODES, close_episodes
-from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from tests.small_model import write_model

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from minrl import ConfigError, ToolCall
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
 from minrl.trainer.custom_code.tools import Tool
 from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.sampling.episodes import EpisodeSampler

@@ -9,10 +9,10 @@ from types import SimpleNamespace
 import pytest
 
 from minrl import ConfigError, Problem, Verdict
-from minrl.trainer.config import TaskConfig
+from minrl.config import TaskConfig
+from minrl.core.rollout import Group, Rollout
 from minrl.trainer.data.overlap import check_no_heldout_leak
 from minrl.trainer.rewards.grading import grade_rollouts
-from minrl.trainer.rollout import Group, Rollout
 from minrl.trainer.sampling.multi_turn.check import check_episode_settings
 from minrl.trainer.sampling.multi_turn.metrics import compute_episode_metrics
 from minrl.trainer.tasks.calculator import add

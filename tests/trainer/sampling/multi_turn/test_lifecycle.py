@@ -14,7 +14,7 @@ from types import SimpleNamespace
 import pytest
 
 from minrl import ConfigError, ToolError, Verdict
-from minrl.trainer.config import TaskConfig
+from minrl.config import TaskConfig
 from minrl.trainer.custom_code.open_episodes import OPEN_EPISODES
 from minrl.trainer.custom_code.task_loading import close_task
 from minrl.trainer.rewards.grading import grade_rollouts

@@ -10,9 +10,9 @@ import pytest
 import torch
 
 import minrl
+from minrl.config import TaskConfig
+from minrl.config.compose import compose
 from minrl.extras.explain.variants import SharedBatch
-from minrl.trainer.config import TaskConfig
-from minrl.trainer.config.compose import compose
 from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
 from minrl.trainer.trial.base_models.ensure import ensure_base_model

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from minrl import ConfigError
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.tools import load_tool_schemas

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from minrl.trainer.config import TaskConfig
+from minrl.config import TaskConfig
 from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.rewards.reward_arguments import RewardFunction, build_reward_rows
 from tests.trainer.sampling.multi_turn.conftest import PROBLEM

@@ -12,10 +12,10 @@ import torch
 from transformers import AutoConfig, AutoModelForCausalLM
 
 from benchmarks.episode_tokens import count_tokens, sample_episodes
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
+from minrl.core.rollout import Continuation
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.models.build import load_tokenizer
-from minrl.trainer.rollout import Continuation
 from minrl.trainer.sampling import keep_sampler_awake
 from minrl.trainer.sampling.build import build_sampler
 from minrl.trainer.sampling.distributed import assign_ranks

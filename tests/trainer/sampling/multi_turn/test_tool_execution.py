@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from minrl import ConfigError, MachineError, ToolError
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from tests.ids import compute_ids
 

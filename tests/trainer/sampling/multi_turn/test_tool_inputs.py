@@ -11,9 +11,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from minrl.config import TaskConfig, TrialConfig
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TaskConfig, TrialConfig
-from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.file_reads import list_loaded_files
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.tools import load_all_tools

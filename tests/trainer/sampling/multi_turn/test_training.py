@@ -9,13 +9,13 @@ import pytest
 import torch
 
 import minrl
+from minrl.config.compose import compose
 from minrl.core import keys
-from minrl.trainer.config.compose import compose
-from minrl.trainer.records.directory import TrialIdentity, TrialRecord
-from minrl.trainer.records.reevaluation import read_final_metrics
+from minrl.records.directory import TrialIdentity, TrialRecord
+from minrl.records.reevaluation import read_final_metrics
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.run import run_trial
-from tests.trainer.records.sample_rows import read_samples
+from tests.records.sample_rows import read_samples
 from tests.trainer.step.conftest import flat, plain_model
 from tests.trainer.trial.evaluated_again import evaluate_again, read_scores
 

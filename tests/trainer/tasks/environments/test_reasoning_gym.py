@@ -11,15 +11,15 @@ from typing import Any
 
 import pytest
 
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError, MissingError
-from minrl.trainer.config.compose import compose
+from minrl.core.rollout import Problem, Verdict
+from minrl.records.directory import TrialRecord
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask, GradingTask
 from minrl.trainer.data.overlap import find_leaked_problems
-from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.rewards.answers import ExtractionRule
 from minrl.trainer.rewards.answers.extraction import format_as_response
-from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks.environments import gym_audit
 from minrl.trainer.tasks.environments.reasoning_gym import INSTRUCTIONS, ReasoningGymTask, split_by_weights
 

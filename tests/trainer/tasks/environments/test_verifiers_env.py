@@ -11,14 +11,14 @@ from typing import Any
 
 import pytest
 
+from minrl.config import TaskConfig
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError, MissingError
-from minrl.trainer.config import TaskConfig
-from minrl.trainer.config.compose import compose
+from minrl.core.rollout import Graded, Verdict
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask, GradingTask
 from minrl.trainer.custom_code.trial_hashes import module_source_hash, task_package_versions
-from minrl.trainer.records.trial_ids import compute_trial_id
-from minrl.trainer.rollout import Graded, Verdict
+from minrl.trainer.recording.trial_ids import compute_trial_id
 from minrl.trainer.tasks.environments import verifiers_rows
 from minrl.trainer.tasks.environments.verifiers_env import VerifiersTask
 

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import torch
 
-from minrl.trainer.config import TrialConfig
+from minrl.config import TrialConfig
+from minrl.core.rollout import Group
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.models.build import load_policy, load_tokenizer
 from minrl.trainer.rewards.grading import grade_rollouts
-from minrl.trainer.rollout import Group
 from minrl.trainer.sampling.native_sampler import NativeSampler
 
 

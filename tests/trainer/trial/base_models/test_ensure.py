@@ -10,10 +10,10 @@ import pytest
 import torch
 from transformers import AutoModelForCausalLM, AutoTokenizer
 
+from minrl.config import TrialConfig
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TrialConfig
 from minrl.trainer.models.build import build_character_tokenizer
-from minrl.trainer.records.trial_ids import base_model_hash
+from minrl.trainer.recording.trial_ids import base_model_hash
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from tests.trainer.trial.base_models.sampled_groups import sample_groups_by_level
 

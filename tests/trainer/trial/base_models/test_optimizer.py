@@ -4,8 +4,8 @@ import pytest
 import torch
 from torch.nn import Parameter
 
-from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.choices import Architecture
+from minrl.config import ModelConfig
+from minrl.config.choices import Architecture
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.trial.base_models.toy_training import Muon, ToyOptimizer, orthogonalize
 

@@ -3,10 +3,10 @@ from pathlib import Path
 
 import pytest
 
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.records.cached_folders import BASE_RESPONSES_DIR
-from minrl.trainer.records.directory import BASE_WEIGHTS_KEY, TrialIdentity, TrialRecord
-from minrl.trainer.rollout import Problem, Rollout
+from minrl.config import TrialConfig
+from minrl.core.rollout import Problem, Rollout
+from minrl.records.cached_folders import BASE_RESPONSES_DIR
+from minrl.records.directory import BASE_WEIGHTS_KEY, TrialIdentity, TrialRecord
 from minrl.trainer.trial.base_models.response_cache import CachedBaseSampler
 
 Compose = Callable[..., TrialConfig]

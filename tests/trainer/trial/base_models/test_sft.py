@@ -10,10 +10,11 @@ from pathlib import Path
 import pytest
 import torch
 
+from minrl.config import AlgorithmConfig, BaseRecipe, ModelConfig, SftRecipe, TrialConfig
+from minrl.config.choices import Architecture, Dtype
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import AlgorithmConfig, BaseRecipe, ModelConfig, SftRecipe, TrialConfig
-from minrl.trainer.config.choices import Architecture, Dtype
-from minrl.trainer.config.compose import compose
+from minrl.core.rollout import Problem, Verdict
 from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.data.prepared import PreparedProblem, write_prepared_dataset
@@ -21,8 +22,7 @@ from minrl.trainer.models.build import build_character_tokenizer, build_model, l
 from minrl.trainer.models.collate import collate_rollouts
 from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.prompts import encode_prompt
-from minrl.trainer.records.trial_ids import base_model_hash
-from minrl.trainer.rollout import Problem, Verdict
+from minrl.trainer.recording.trial_ids import base_model_hash
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from minrl.trainer.trial.base_models.ensure import ensure_base_model, fine_tune, iter_sft_examples
 from minrl.trainer.trial.base_models.sft_loss import encode_sft_examples

@@ -4,10 +4,10 @@ import pytest
 import torch
 from transformers import PreTrainedModel
 
-from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.choices import Architecture
+from minrl.config import ModelConfig
+from minrl.config.choices import Architecture
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.base_models.sft_loss import encode_sft_examples, sft_forward_backward, token_counts
 
 TOKENIZER = build_character_tokenizer()

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 import torch
 
+from minrl.config import TrialConfig
+from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask
 from minrl.trainer.models.build import build_character_tokenizer, load_policy, load_tokenizer

@@ -9,15 +9,15 @@ from typing import Any
 import pytest
 from rich.console import Console
 
+from minrl.config import AlgorithmConfig
+from minrl.config.compose import compose, flatten_config
 from minrl.core import keys
+from minrl.core.rollout import Group
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.sweeps.planning.ledger import read_trial_rows
 from minrl.sweeps.progress.table import print_trial_details
 from minrl.sweeps.progress.views import SweepProgress, make_progress_view
 from minrl.trainer.algorithm.advantage import compute_advantages
-from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.config.compose import compose, flatten_config
-from minrl.trainer.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
-from minrl.trainer.rollout import Group
 from minrl.trainer.step.reward_variance import reward_variation_metrics
 from minrl.trainer.trial.display.no_signal import NO_THINKING, find_no_signal_warnings
 from tests.conftest import Minrl

@@ -6,7 +6,7 @@ from rich.console import Console
 
 from minrl.core import keys
 from minrl.core.durations import format_clock
-from minrl.trainer.records.directory import LifecycleState, MetricLine, TrialStatus
+from minrl.records.directory import LifecycleState, MetricLine, TrialStatus
 from minrl.trainer.trial.display.progress import (
     LINE_EVERY_S,
     EtaEstimator,

@@ -5,11 +5,11 @@ from pathlib import Path
 import pytest
 import torch
 
-from minrl.trainer.config import OptimConfig
-from minrl.trainer.config.compose import compose
+from minrl.config import OptimConfig
+from minrl.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.records.checkpoint import TrialProgress, save_checkpoint
+from minrl.trainer.recording.checkpoint import TrialProgress, save_checkpoint
 from minrl.trainer.trial.averaging import WeightAverage
 from minrl.trainer.trial.forecast.compute_time import TimeEstimate
 from minrl.trainer.trial.forecast.estimate import (

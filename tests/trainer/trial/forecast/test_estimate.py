@@ -10,12 +10,13 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
+from minrl.config import EngineConfig, ModelConfig, OptimConfig, TrialConfig
+from minrl.config.accelerators import ACCELERATORS
+from minrl.config.choices import Architecture, Attention
+from minrl.config.compose import compose
+from minrl.config.preset_files import list_presets
 from minrl.core.errors import ConfigError
-from minrl.trainer.config import EngineConfig, ModelConfig, OptimConfig, TrialConfig
-from minrl.trainer.config.accelerators import ACCELERATORS
-from minrl.trainer.config.choices import Architecture, Attention
-from minrl.trainer.config.compose import compose
-from minrl.trainer.config.preset_files import list_presets
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.attention import configure_attention
 from minrl.trainer.models.build import build_character_tokenizer, build_hf_config, build_model
@@ -23,7 +24,6 @@ from minrl.trainer.models.collate import TokenBatch, collate_prefix_tree, collat
 from minrl.trainer.models.decoder_shape import Precision
 from minrl.trainer.models.loading import build_meta_model, load_hf_config
 from minrl.trainer.models.logprobs import response_hidden_states
-from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.forecast.compute_time import count_update_passes
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.fitting import with_settings

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 
 LARGE_PASSES = ["engine.gradient_checkpointing=false", "engine.micro_batch_tokens=32768"]

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from benchmarks.gpu_hours import GPUS, README_FILE, compare_with_trl, format_table
-from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.compose import compose
+from minrl.config import ModelConfig
+from minrl.config.compose import compose
 from minrl.trainer.trial.forecast import compute_time
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.scenarios import MeanTokenLengths

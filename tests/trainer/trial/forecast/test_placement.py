@@ -2,8 +2,8 @@
 
 import pytest
 
-from minrl.trainer.config.accelerators import MachineSpec
-from minrl.trainer.config.compose import compose
+from minrl.config.accelerators import MachineSpec
+from minrl.config.compose import compose
 from minrl.trainer.trial.forecast.placement import gpu_reservation_per_rank, max_concurrent_trials, max_ranks_per_node
 
 EIGHT, TWO_NODES = MachineSpec("h100-80gb", 8), MachineSpec("h100-80gb", 8, nodes=2)

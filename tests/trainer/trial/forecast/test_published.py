@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.memory import GIB
 from minrl.trainer.trial.forecast.scenarios import MeanTokenLengths, build_forecast_scenarios

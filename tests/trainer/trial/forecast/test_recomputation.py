@@ -3,8 +3,8 @@
 import pytest
 import torch
 
-from minrl.trainer.config.compose import apply_overrides, compose
-from minrl.trainer.config.schema import FITTED_KEYS
+from minrl.config.compose import apply_overrides, compose
+from minrl.config.schema import FITTED_KEYS
 from minrl.trainer.trial import build
 from minrl.trainer.trial.forecast.estimate import estimate_gpu_memory_share, estimate_trial_resources
 from minrl.trainer.trial.forecast.fitting import get_setting, with_settings

@@ -13,7 +13,8 @@ import torch
 from torch._subclasses.fake_tensor import FakeTensorMode
 from transformers import AutoModelForCausalLM
 
-from minrl.trainer.config.compose import compose
+from minrl.config.compose import compose
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.engines.forward_backward import MicroBatchRunner, make_autocast
 from minrl.trainer.models.attention import configure_attention
 from minrl.trainer.models.collate import collate_for_model
@@ -21,7 +22,6 @@ from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpoi
 from minrl.trainer.models.loading import load_hf_config
 from minrl.trainer.models.logprobs import response_hidden_states
 from minrl.trainer.models.lora import add_lora_adapters
-from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.memory import GIB, RESERVED_GIB, forecast_attention, forecast_stored_bytes
 from minrl.trainer.trial.forecast.recomputation import fit_to_gpu

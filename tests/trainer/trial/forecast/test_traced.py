@@ -15,9 +15,10 @@ from torch.utils._pytree import tree_leaves
 from transformers import AutoModelForCausalLM
 
 from benchmarks.work import config_from_init
+from minrl.config.choices import Dtype, EngineBackend
+from minrl.config.compose import compose
+from minrl.core.rollout import Problem, Rollout, Scores
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
-from minrl.trainer.config.choices import Dtype, EngineBackend
-from minrl.trainer.config.compose import compose
 from minrl.trainer.engines import forward_backward
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.attention import configure_attention
@@ -25,7 +26,6 @@ from minrl.trainer.models.build import load_hf_config
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 from minrl.trainer.models.lora import add_lora_adapters
 from minrl.trainer.models.prompt_sharing import count_stored_tokens
-from minrl.trainer.rollout import Problem, Rollout, Scores
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.fitting import with_settings
 from minrl.trainer.trial.forecast.memory import GIB, forecast_stored_bytes

@@ -7,12 +7,12 @@ from dataclasses import replace
 import pytest
 import torch
 
-from minrl.trainer.config import ModelConfig
-from minrl.trainer.config.compose import compose
+from minrl.config import ModelConfig
+from minrl.config.compose import compose
+from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.engines import forward_backward
 from minrl.trainer.models import lora, tree_attention
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
-from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.build import _build_torch_engine
 from minrl.trainer.trial.rehearsal.float32_check import compare_with_float32
 from minrl.trainer.trial.rehearsal.gradients import compare_gradients, sketch_gradient

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 import torch
 
-from minrl.trainer.rollout import CallError
+from minrl.core.rollout import CallError
 from minrl.trainer.trial.rehearsal.meters import CompileTimeMeter, list_called_tools, steady_growth_per_step
 
 

@@ -1,0 +1,169 @@
+"""Finds the columns of a table by name, ignoring case, and reads them as numbers or text."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Any
+
+import numpy as np
+import pandas as pd
+
+from minrl.analysis.imports.groups import TextColumn, compute_group_ids, group_into_lists
+from minrl.analysis.imports.numbers import is_missing, is_number, may_have_thousands_separator, parse_numeric_column
+from minrl.analysis.measures.name_words import VARIANT_COLUMNS, is_metric_name
+from minrl.analysis.runs.stores.history import Floats, Ints
+from minrl.core.errors import ConfigError
+from minrl.core.tables import normalize_column_name
+from minrl.core.values import join_truncated
+
+MAX_LISTED_COLUMNS = 12
+_INTEGER_WITH_DECIMALS = re.compile(r"\d+\.0+")  # ``3.0``: spreadsheets write seeds like this
+
+
+class SourceFrame:
+    """A table and its source. Rows are numbered as in the file."""
+
+    def __init__(self, frame: pd.DataFrame, source: str) -> None:
+        self.table, self.source = _clean_frame(frame), source
+        self.names = [str(name) for name in self.table.columns]
+        self._by_key = group_into_lists((normalize_column_name(name), name) for name in self.names)
+        self._numbers: dict[str, Floats | None] = {}
+        self._cells: dict[str, TextColumn] = {}
+
+    def __len__(self) -> int:
+        return len(self.table)
+
+    def with_table(self, table: pd.DataFrame) -> SourceFrame:
+        return SourceFrame(table, self.source)
+
+    def find_column(self, names: Iterable[str]) -> str | None:
+        """The first column with one of these names. Raises `ConfigError` if several columns fit a name equally."""
+        for name in names:
+            if name in self.names:
+                return name
+            matching = self._by_key.get(normalize_column_name(name), [])
+            if len(matching) > 1:
+                raise ConfigError(
+                    f"{self.source}: {name!r} may be the column {matching[0]!r} or {matching[1]!r}: rename one"
+                )
+            if matching:
+                return matching[0]
+        return None
+
+    def format_column_names(self) -> str:
+        return join_truncated(self.names, MAX_LISTED_COLUMNS)
+
+    def describe_row(self, index: int) -> str:
+        """``row 12`` of the file, for messages."""
+        return f"{self.source}: row {self.table.index[index]}"
+
+    def parse_numbers(self, name: str) -> Floats | None:
+        """The column as numbers, with NaN for missing values; None if a cell is not a number."""
+        if name not in self._numbers:
+            self._numbers[name] = parse_numeric_column(self.table[name])
+        return self._numbers[name]
+
+    def holds_numbers(self, name: str) -> bool:
+        """Whether the column has numbers, perhaps with a few other cells such as ``#DIV/0!``."""
+        if self.parse_numbers(name) is not None:
+            return True
+        cells = [str(cell) for cell in dict.fromkeys(self.table[name].to_numpy()[:5000]) if not is_missing(cell)][:100]
+        are_numbers = list(map(is_number, cells))
+        return sum(are_numbers) > (0 if is_metric_name(name) else 2) and 2 * sum(are_numbers) >= len(are_numbers)
+
+    def coerce_to_floats(self, name: str) -> Floats:
+        """The column as numbers, with NaN for cells that are missing or are no number."""
+        if (clean := self.parse_numbers(name)) is not None:
+            return clean
+        codes, cells = self.get_text_column(name)
+        values = parse_numeric_column(
+            pd.Series([cell if is_number(cell) else None for cell in cells] + [None], dtype=object)
+        )
+        if values is None:
+            raise ConfigError(f"{self.describe_first_non_number(name)}: correct or empty it")
+        return values[codes]
+
+    def describe_first_non_number(self, name: str) -> str:
+        """Names the first cell that is not a number, in a column that has one."""
+        cells = self.table[name].reset_index(drop=True).drop_duplicates()
+        index = next((row for row in cells.index if parse_numeric_column(cells.loc[[row]]) is None), cells.index[0])
+        cause = "may have a thousands separator" if may_have_thousands_separator(cells[index]) else "is not a number"
+        return f"{self.describe_row(index)} has {name} {cells[index]!r}, which {cause}"
+
+    def has_unclear_thousands(self, name: str) -> bool:
+        """Whether cells like ``6,000`` keep the column from being read. They may mean 6 or 6000."""
+        if self.parse_numbers(name) is not None or not any(
+            map(may_have_thousands_separator, self.list_unique_values(name))
+        ):
+            return False
+        other_cells = [cell for cell in self.list_unique_values(name) if not may_have_thousands_separator(cell)]
+        return parse_numeric_column(pd.Series(other_cells, dtype=object)) is not None
+
+    def has_values(self, name: str) -> bool:
+        column = self.table[name]
+        return bool(column.notna().any() if pd.api.types.is_numeric_dtype(column) else self.list_unique_values(name))
+
+    def get_text_column(self, name: str) -> TextColumn:
+        """The column as text. Words for a missing value count as empty cells, except ``none`` among names."""
+        if name not in self._cells:
+            codes, values = pd.factorize(self.table[name])
+            exact = normalize_column_name(name) in VARIANT_COLUMNS
+            texts = [_cell_to_text(value, exact) for value in values]
+            if any(text is not None and not is_number(text) for text in texts):  # among names, this word is one
+                texts = [
+                    str(value).strip() if _is_word_none(value) else text
+                    for value, text in zip(values, texts, strict=True)
+                ]
+            self._cells[name] = TextColumn.from_codes(codes, texts)
+        return self._cells[name]
+
+    def list_unique_values(self, name: str) -> list[str]:
+        """The different cells as text. Whole numbers lose their decimals, except as variants."""
+        return self.get_text_column(name).texts
+
+    def group_rows_by(self, names: Iterable[str | None], start: Ints | None = None) -> Ints:
+        """The `compute_group_ids` of the rows by these columns."""
+        columns = map(self.get_text_column, filter(None, names))
+        return compute_group_ids(columns, np.zeros(len(self), np.int64) if start is None else start)
+
+    def count_groups(self, names: Iterable[str | None]) -> int:
+        """The number of different combinations of values in these columns."""
+        return int(self.group_rows_by(names).max(initial=-1)) + 1
+
+
+def _clean_frame(frame: pd.DataFrame) -> pd.DataFrame:
+    """The table without the row numbers that pandas writes, and with text in place of lists and mappings."""
+    unnamed = [name for name in frame.columns if str(name).startswith("Unnamed: ")]
+    if (
+        unnamed
+        and unnamed[0] == frame.columns[0]
+        and parse_numeric_column(frame[unnamed[0]]) is None
+        and "name" not in frame
+    ):
+        frame = frame.rename(columns={unnamed.pop(0): "name"})
+    frame = frame.drop(columns=unnamed) if unnamed else frame
+    mixed = [name for name, dtype in frame.dtypes.items() if dtype == np.dtype(object)]
+    return frame.assign(**{str(name): _stringify_containers(frame[name]) for name in mixed}) if mixed else frame
+
+
+def _stringify_containers(column: pd.Series[Any]) -> pd.Series[Any]:
+    if pd.api.types.infer_dtype(column) == "string":
+        return column
+    cells = [str(cell) if isinstance(cell, list | dict | np.ndarray) else cell for cell in column]
+    return pd.Series(cells, index=column.index, dtype=object)
+
+
+def _is_word_none(value: Any) -> bool:
+    return isinstance(value, str) and value.strip().lower() == "none"
+
+
+def _cell_to_text(value: Any, exact: bool) -> str | None:
+    if is_missing(value):
+        return None
+    if exact and isinstance(value, str):
+        return value.strip()
+    if isinstance(value, float | np.floating) and float(value).is_integer():
+        return str(int(value))
+    text = " ".join(str(value).split())
+    return text.partition(".")[0] if _INTEGER_WITH_DECIMALS.fullmatch(text) else text

@@ -1,0 +1,214 @@
+"""Collects the open questions about a reading, each of which makes the study a draft."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+
+import numpy as np
+
+from minrl.analysis.imports.detection.families import FamilySelection
+from minrl.analysis.imports.detection.report import list_main_metric_keys
+from minrl.analysis.imports.detection.sources import SourceContents
+from minrl.analysis.imports.detection.tables import NoNumbersError
+from minrl.analysis.imports.formats.sheet import format_relative_path
+from minrl.analysis.imports.groups import common_prefix_length, group_into_lists, group_into_sets
+from minrl.analysis.imports.pieces import GENERIC_KINDS, FileFamily, FilePart, ImportDoubt
+from minrl.analysis.imports.scores import equal_up_to_rounding
+from minrl.analysis.imports.study import ImportedStudy, StudyCell
+from minrl.analysis.measures.headlines import may_be_same_result
+from minrl.analysis.measures.name_words import (
+    HELD_OUT_WORDS,
+    has_word,
+    is_method_name,
+    is_result_metric,
+)
+from minrl.analysis.runs import IMPORTED
+from minrl.analysis.runs.read_options import ReadOptions
+from minrl.core.values import join_truncated
+
+_WORD_SEPARATOR = re.compile(r"[_/ ]+|(?<!\de)-")
+_MAX_SINGLE_RUN_VARIANTS = 20  # variants with one run each; few studies train as many methods
+
+
+def collect_detection_doubts(
+    study: ImportedStudy, contents: SourceContents, selection: FamilySelection, options: ReadOptions
+) -> list[ImportDoubt]:
+    """All open questions, first those that came up while the files were read. Options answer some in advance."""
+    main, doubts = selection.used[0], list[ImportDoubt]()
+    for family in selection.used:
+        doubts += [*family.doubts, *(doubt for part in family.parts for doubt in part.doubts)]
+    doubts += _check_skipped_results(study, selection)
+    doubts += _check_unreadable_files(contents, main)
+    if options.variant is None and options.pattern is None:
+        doubts += _check_variant_names(study, main)
+    if options.pattern is None:
+        doubts += _check_resumed_logs(study)
+    if not options.metrics:
+        doubts += _check_main_metric(study, main)
+    for axis in study.plan[IMPORTED].get("guessed_axes", ()):
+        question = f"each run has results for several values of {axis}. Does one count (--at), or their mean (--axis)?"
+        doubts.append(ImportDoubt(question, axis=axis))
+    return list(dict.fromkeys(doubts))
+
+
+def _check_skipped_results(study: ImportedStudy, selection: FamilySelection) -> Iterator[ImportDoubt]:
+    """Asks about skipped files with results that the study does not have. Markdown next to data is a report."""
+    main = selection.used[0].parts[0]
+    for family, reason in selection.left_out:
+        first = family.parts[0]
+        if (first.kind != "markdown" or main.kind == "markdown") and not _duplicates_study_results(family, study):
+            question = f"{_format_source(first)} has {reason} than {_format_source(main)}."
+            yield ImportDoubt(f"{question} Which files are the study?")
+
+
+def _check_unreadable_files(contents: SourceContents, main: FileFamily) -> Iterator[ImportDoubt]:
+    """Asks about files that cannot be read, if they are named like results or have the suffix of the study's files."""
+    suffixes = {part.file.suffix for part in main.parts if part.file is not None}
+    unreadable = [
+        format_relative_path(file)
+        for file, error in contents.errors.items()
+        if not isinstance(error, NoNumbersError) and (file.suffix in suffixes or is_result_metric(file.stem))
+    ]
+    if unreadable:
+        yield ImportDoubt(f"{join_truncated(unreadable, 2)} cannot be read. Are results of the study missing?")
+
+
+def _check_variant_names(study: ImportedStudy, main: FileFamily) -> Iterator[ImportDoubt]:
+    """Asks if the names of variants may contain something else, or if variants may be in the names of metrics."""
+    if main.parts[0].kind in GENERIC_KINDS and not any(part.names_runs for part in main.parts):
+        columns = sorted(key for key in main.metrics if is_method_name(key) and "loss" not in key.lower())
+        if len(columns) > 1 and len(main.variants) == 1:
+            yield ImportDoubt(f"are {join_truncated(columns, 3)} metrics of one run, or variants (--variant columns)?")
+    if all({"variant", "seed"} <= part.study_keys.keys() for part in main.parts):
+        return
+    references = {cell.variant for cell in study.cells if cell.is_reference}
+    seeds = group_into_sets((piece.variant, piece.seed) for piece in main.pieces if piece.variant not in references)
+    if mixed := tuple(name for name, numbers in seeds.items() if None in numbers and len(numbers) > 1):
+        yield ImportDoubt(f"one result of {mixed[0]} has no seed. Is it another run, or a summary?", mixed)
+    if nested := tuple(name for name in seeds if name.rpartition("/")[0] in seeds):
+        yield ImportDoubt(f"{nested[0]} is in the folder of another run. Is it a variant, too?", nested)
+    if len(seeds) > _MAX_SINGLE_RUN_VARIANTS and all(len(numbers) == 1 for numbers in seeds.values()):
+        yield ImportDoubt(
+            f"are there {len(seeds)} variants with one run each, or do their names include seeds or steps?"
+        )
+    elif doubt := _find_names_of_one_variant(seeds):
+        yield doubt
+
+
+def _find_names_of_one_variant(seeds: Mapping[str, set[int | None]]) -> ImportDoubt | None:
+    """Asks about names that differ in one word, if this is a bare number, or if their seeds complement each other."""
+    words_by_form = group_into_lists(pair for name in sorted(seeds) for pair in _iter_name_forms(name))
+    complementary = []
+    for form, named in words_by_form.items():
+        names = tuple(name for name, _ in named)
+        words = join_truncated([word for _, word in named if word], 4)
+        recorded = [seed for name in names for seed in seeds[name]]
+        if len(names) > 1 and set(recorded) == {None} and all(word.isdecimal() for _, word in named):
+            question = f"are {words} in the names parts of the variants, or seeds or steps?"
+            return ImportDoubt(f"{question} State it with --pattern.", names)
+        if form and len(names) > 1 and None not in recorded and len(set(recorded)) == len(recorded):
+            complementary.append((words, names))
+    if len(complementary) > 1:
+        words, _ = complementary[0]
+        question = f"without {words} in their names, the runs are fewer variants with more seeds."
+        affected = tuple(dict.fromkeys(name for _, names in complementary for name in names))
+        return ImportDoubt(f"{question} Are these the variants? State it with --pattern.", affected)
+    return None
+
+
+def _iter_name_forms(name: str) -> Iterator[tuple[tuple[str, ...], tuple[str, str]]]:
+    """For each word of a name, the other words, and the name with this word. The first form leaves out no word."""
+    words = _WORD_SEPARATOR.split(name)
+    yield tuple(words), (name, "")
+    for index, word in enumerate(words):
+        yield (*words[:index], *words[index + 1 :]), (name, word)
+
+
+def _check_resumed_logs(study: ImportedStudy) -> Iterator[ImportDoubt]:
+    """Asks about a variant whose runs may all be the second logs of runs that have stopped."""
+    trained = [cell for cell in study.cells if cell.run.metrics and not cell.is_reference]
+    interrupted = [cell for cell in trained if cell.state == "interrupted"]
+    for variant, cells in group_into_lists((cell.variant, cell) for cell in trained).items():
+        first_logs = list(filter(None, (_find_log_before_resume(cell, trained, interrupted) for cell in cells)))
+        if len(first_logs) == len(cells):
+            first = first_logs[0]
+            question = f"{first.label if first.has_seed else first.point} ends at step {first.run.last_step}."
+            affected = tuple(dict.fromkeys([variant, *(cell.variant for cell in first_logs)]))
+            yield ImportDoubt(f"{question} Does {variant} resume this run, or is it another variant?", affected)
+
+
+def _find_log_before_resume(
+    second: StudyCell, trained: Sequence[StudyCell], interrupted: Sequence[StudyCell]
+) -> StudyCell | None:
+    """A run that ends early, if `second` extends its name or lacks the steps that it has."""
+    candidates = [cell for cell in interrupted if cell.variant in second.variant]
+    steps = max((steps for steps, _ in second.run.metrics.values()), key=len)
+    start, end = second.run.first_step, second.run.last_step
+    if len(steps) > 1 and start > steps[1] - steps[0] + 1:
+        candidates += [
+            cell for cell in trained if cell.run.first_step < start and cell.run.last_step < end and cell.run.has_curves
+        ]
+    candidates = [
+        cell
+        for cell in candidates
+        if cell.variant != second.variant and (cell.seed == second.seed or not (cell.has_seed and second.has_seed))
+    ]
+    return max(candidates, key=lambda cell: common_prefix_length([cell.variant, second.variant]), default=None)
+
+
+def _check_main_metric(study: ImportedStudy, main: FileFamily) -> Iterator[ImportDoubt]:
+    """Asks unless the main result is known, shared and without a rival. A single metric leaves no choice."""
+    variants_by_key = group_into_sets((key, cell.variant) for cell in study.cells for key in cell.run.metrics)
+    if len(variants_by_key) < 2:
+        return
+    keys = list_main_metric_keys(study)
+    has_benchmarks = "benchmarks" in study.plan[IMPORTED]
+    if not has_benchmarks and not any(is_result_metric(study.names.get(key, key)) for key in keys):
+        question = f"none of {join_truncated(list(variants_by_key), 4)} is known as an accuracy or a reward."
+        yield ImportDoubt(f"{question} Which --metric is the result?", is_of_headline=True)
+        return
+    variants = {cell.variant for cell in study.cells if cell.state == "done" and not cell.is_reference}
+    variants_by_name = group_into_sets(
+        (study.names.get(key, key), name) for key, key_variants in variants_by_key.items() for name in key_variants
+    )
+    rarest = min(keys, key=lambda key: len(variants_by_name[study.names.get(key, key)]))
+    if lacking := variants - variants_by_name[study.names.get(rarest, rarest)]:
+        question = f"only {len(variants - lacking)} of {len(variants)} variants have {rarest}."
+        yield ImportDoubt(f"{question} Is another --metric the result?", tuple(sorted(lacking)), is_of_headline=True)
+    if main.parts[0].kind not in GENERIC_KINDS or has_benchmarks:  # a format defines its metrics
+        return
+    for other in variants_by_key:
+        if may_be_same_result(keys[0], other) and _final_values_differ(study, keys[0], other):
+            # The word "accuracy" stands for the held-out one, which the headline or a column of that name may not be.
+            is_unclear = other == "accuracy" if has_word(keys[0], HELD_OUT_WORDS) else has_word(other, HELD_OUT_WORDS)
+            ambiguous = ("accuracy",) if is_unclear else ()
+            question = f"is {keys[0]} the result, or {other}? Name one with --metric."
+            yield ImportDoubt(question, is_of_headline=True, ambiguous=ambiguous)
+            return
+
+
+def _final_values_differ(study: ImportedStudy, first: str, second: str) -> bool:
+    """Whether a run ends with other values of these metrics, also if one is in percent."""
+    metrics = [cell.run.metrics for cell in study.cells if {first, second} <= cell.run.metrics.keys()]
+    first_values, second_values = (np.array([run[key][1][-1] for run in metrics]) for key in (first, second))
+    return not any(equal_up_to_rounding(first_values * unit, second_values) for unit in (1, 100, 0.01))
+
+
+def _format_source(part: FilePart) -> str:
+    if part.file is None:
+        return "a server"
+    return f"{format_relative_path(part.file)}#{part.title}" if part.title else format_relative_path(part.file)
+
+
+def _duplicates_study_results(family: FileFamily, study: ImportedStudy) -> bool:
+    """Whether each of its results is the last value of a run, or a variant's mean of these."""
+    last_values = group_into_lists(
+        ((cell.point, key), values[-1])
+        for cell in study.cells
+        for key, (_, values) in cell.run.metrics.items()
+        if is_result_metric(key) and len(values)
+    )
+    known = np.array([value for values in last_values.values() for value in (*values, np.mean(values))])
+    family_values = (
+        values[-1] for piece in family.pieces for key, (_, values) in piece.run.metrics.items() if is_result_metric(key)
+    )
+    return all(np.isclose(known, value, rtol=0, atol=5e-5).any() for value in family_values)

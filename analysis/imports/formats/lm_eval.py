@@ -1,0 +1,189 @@
+"""Reads the results and samples of lm-evaluation-harness. Checked in the sources of 0.4.5 and 0.4.13.
+
+The harness's seeds choose few-shot examples and responses. They are not seeds of training, so they are not read.
+"""
+
+import hashlib
+import json
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+from minrl.analysis.imports.formats.evaluations import (
+    TIMESTAMP_REGEX,
+    BenchmarkEvaluation,
+    evaluations_to_sheets,
+    infer_output_path,
+    parse_file_timestamp,
+    select_accuracy_metrics,
+)
+from minrl.analysis.imports.formats.json_rows import (
+    JsonRow,
+    UnusedFiles,
+    dict_or_empty,
+    read_json_object,
+    read_jsonl_objects,
+    select_numeric_fields,
+)
+from minrl.analysis.imports.formats.sheet import Sheet, ToolFormat
+from minrl.core.errors import ConfigError
+
+_RESULTS = re.compile(rb'\W*"results"\s*:\s*\{\s*"[^"]+"\s*:\s*\{')
+_METRIC = re.compile(rb'"[\w@-]+,[\w@-]+"\s*:')
+_SAMPLES = re.compile(rf"samples_(?P<task>.+?)(?:_{TIMESTAMP_REGEX})?\.jsonl")
+# The harness takes the first of these arguments.
+_MODEL_ARGUMENTS = ("peft", "delta", "pretrained", "model", "path", "engine")
+
+
+def _is_lm_eval_file(file: Path, start: bytes) -> bool:
+    if _SAMPLES.fullmatch(file.name):
+        return b'"doc_id"' in start and b'"doc"' in start
+    return file.suffix == ".json" and bool(_RESULTS.match(start) and _METRIC.search(start))
+
+
+def _read_lm_eval_files(files: Sequence[Path]) -> tuple[list[Sheet], UnusedFiles]:
+    samples: dict[tuple[Path, str], dict[str, Path]] = defaultdict(dict)
+    for file in files:
+        if match := _SAMPLES.fullmatch(file.name):
+            samples[file.parent, parse_file_timestamp(file)][match["task"]] = file
+    evaluations: list[BenchmarkEvaluation] = []
+    for file in files:
+        if not _SAMPLES.fullmatch(file.name):
+            evaluations += _read_evaluations(file, samples[file.parent, parse_file_timestamp(file)])
+    used_files = {file for result in evaluations for file in result.response_files}
+    in_subfolders = [result for result in evaluations if result.place in result.file.parents[1:]]
+    neighbours = {result.file.parent: (result.place, result.model) for result in in_subfolders}
+    for (folder, time), tasks in samples.items():
+        by_folder = (folder.parent, folder.name.replace("__", "/")) if "__" in folder.name else (folder, "")
+        for task, file in tasks.items():
+            if file not in used_files:
+                rows = _read_problem_rows(file, "", [])
+                names = select_accuracy_metrics(dict.fromkeys(key for row in rows for key in row))
+                output_path, model = neighbours.get(folder, by_folder)
+                evaluations.append(BenchmarkEvaluation(file, output_path, model, time, task, {}, names, rows, [file]))
+    return evaluations_to_sheets(evaluations, files)
+
+
+def _read_evaluations(file: Path, samples: Mapping[str, Path]) -> Iterator[BenchmarkEvaluation]:
+    """One for each task or group. A group with its own result replaces its subtasks."""
+    content = read_json_object(file)
+    results = {
+        task: _extract_task_metrics(dict_or_empty(row)) for task, row in dict_or_empty(content.get("results")).items()
+    }
+    subtasks = _expand_group_subtasks(content, file)
+    covered = {task for group, tasks in subtasks.items() if results.get(group) for task in tasks}
+    has_model_folder = file.parent.name == content.get("model_name_sanitized")
+    output_path = infer_output_path(file, file.parent.parent if has_model_folder else file.parent)
+    model, time = _extract_model_name(content), parse_file_timestamp(file)
+    for name, totals in results.items():
+        if name in covered or not totals:
+            continue
+        tasks = [task for task in subtasks.get(name) or [name] if not subtasks.get(task)]
+        used = {task: samples[task] for task in tasks if task in samples}
+        rows = [
+            row
+            for task, path in used.items()
+            for row in _read_problem_rows(path, "" if task == name else f"{task}/", _list_filter_names(content, task))
+        ]
+        setup = {
+            "shots": dict_or_empty(content.get("n-shot")).get(name),
+            "limit": dict_or_empty(content.get("config")).get("limit"),
+            "subtasks": len(tasks) if subtasks.get(name) else None,
+            **_extract_task_settings(content, name),
+        }
+        settings = {key: str(value) for key, value in setup.items() if value is not None}
+        accuracies = select_accuracy_metrics(totals)
+        yield BenchmarkEvaluation(
+            file, output_path, model, time, name, totals, accuracies, rows, list(used.values()), settings
+        )
+
+
+def _extract_task_settings(content: JsonRow, task: str) -> dict[str, object]:
+    """What else decides the meaning of a task's result. Long texts are given by their hash."""
+    config = dict_or_empty(dict_or_empty(content.get("configs")).get(task))
+    run = dict_or_empty(content.get("config"))
+    if not config:
+        return {}
+    generation = (dict_or_empty(config.get("generation_kwargs")), run.get("gen_kwargs") or "")
+    texts = {"eval_prompt": config.get("doc_to_text"), "eval_generation": generation}
+    return {
+        "eval_split": config.get("test_split") or config.get("validation_split"),
+        "eval_version": dict_or_empty(content.get("versions")).get(task),
+        "eval_chat_template": bool(content["chat_template"]) if "chat_template" in content else None,
+        **{
+            name: hashlib.sha256(json.dumps(text, sort_keys=True).encode()).hexdigest()[:8]
+            for name, text in texts.items()
+        },
+    }
+
+
+def _extract_task_metrics(row: JsonRow) -> dict[str, float]:
+    parts = {key: key.partition(",") for key in row if "," in key and "_stderr," not in key}
+    return {
+        _format_metric_name(parts[key][0], parts[key][2]): value
+        for key, value in select_numeric_fields(row).items()
+        if key in parts
+    }
+
+
+def _format_metric_name(metric: str, answer_filter: str) -> str:
+    """``acc`` for ``acc,none``, and ``exact_match.strict-match`` for ``exact_match,strict-match``."""
+    return metric if answer_filter == "none" else f"{metric}.{answer_filter}"
+
+
+def _expand_group_subtasks(content: JsonRow, file: Path) -> dict[str, list[str]]:
+    """All tasks and groups below each group, at any depth."""
+    groups = {
+        name: tasks for name, tasks in dict_or_empty(content.get("group_subtasks")).items() if isinstance(tasks, list)
+    }
+    subtasks = {}
+    for name, children in groups.items():
+        visited, waiting = {}, [str(child) for child in children]
+        for task in waiting:
+            if task == name:
+                raise ConfigError(f"{file}: the group {name!r} contains itself. Correct group_subtasks")
+            if task not in visited:
+                visited[task] = True
+                waiting += map(str, groups.get(task, ()))
+        subtasks[name] = list(visited)
+    return subtasks
+
+
+def _extract_model_name(content: JsonRow) -> str:
+    """The model's name from its arguments. Without one, the harness writes a random name."""
+    model_args = dict_or_empty(content.get("config")).get("model_args")
+    arguments = (
+        dict(re.findall(r"(\w+)=([^,]*)", model_args)) if isinstance(model_args, str) else dict_or_empty(model_args)
+    )
+    return next((str(arguments[key]) for key in _MODEL_ARGUMENTS if key in arguments), "")
+
+
+def _list_filter_names(content: JsonRow, task: str) -> list[str]:
+    filters = dict_or_empty(dict_or_empty(content.get("configs")).get(task)).get("filter_list")
+    return [str(dict_or_empty(item).get("name")) for item in filters] if isinstance(filters, list) else []
+
+
+def _read_problem_rows(file: Path, prefix: str, filters: Sequence[str]) -> list[JsonRow]:
+    """One row for each problem. The file has a line for each problem and filter; 0.4.5 does not name the filter."""
+    rows: dict[str, JsonRow] = {}
+    seen: Counter[str] = Counter()
+    for line in read_jsonl_objects(file):
+        problem = f"{prefix}{line.get('doc_id')}"
+        index = seen[problem]
+        seen[problem] += 1
+        if index < len(filters):
+            default_filter = filters[index]
+        elif index > 0:
+            default_filter = f"filter_{index + 1}"
+        else:
+            default_filter = "none"
+        values = select_numeric_fields(line, without=("doc_id", "target"))
+        row = rows.setdefault(problem, {"problem": problem})
+        row |= {
+            _format_metric_name(key, str(line.get("filter", default_filter))): value for key, value in values.items()
+        }
+    return list(rows.values())
+
+
+FORMAT = ToolFormat("lm_eval", _is_lm_eval_file, _read_lm_eval_files)

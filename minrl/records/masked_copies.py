@@ -1,0 +1,75 @@
+"""A trial's files and a sweep's plan as they leave the runs folder: with their secrets masked."""
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from minrl.core.files import CHECKSUM_KEY
+from minrl.core.keys import EVALUATIONS
+from minrl.core.masking import find_secrets, mask_digest, mask_secrets
+from minrl.records.directory import (
+    CHANGES_KEY,
+    CONFIG_CRC_KEY,
+    OVERRIDES_KEY,
+    PROGRAM_KEY,
+    TrialIdentity,
+    TrialRecord,
+    parse_config_yaml,
+)
+from minrl.records.plan import MASK_KEY_ENTRY
+
+_SETTING_KEYS = (PROGRAM_KEY, CHANGES_KEY, OVERRIDES_KEY)  # the entries of environment.json that can have secrets
+
+
+def read_masked_file(record: TrialRecord, file: Path) -> bytes:
+    """The content of a trial's file: its config.yaml, environment.json, log or code. Other files have no settings."""
+    content = file.read_bytes()
+    if file == record.path / "config.yaml":
+        config = parse_config_yaml(content)
+        return content if (masked := mask_secrets(config)) == config else yaml.dump(masked, sort_keys=False).encode()
+    if file == record.path / "environment.json":
+        environment = json.loads(content)
+        has_secrets = record.read_secrets() or find_secrets([environment.get(key) for key in _SETTING_KEYS])
+        return json.dumps(mask_environment(environment), indent=1).encode() if has_secrets else content
+    if file.parent == record.path and file.suffix == ".json":
+        return content
+    return mask_file_content(record, content, is_python=file.suffix == ".py")
+
+
+def mask_file_content(record: TrialRecord, content: bytes, is_python: bool = False) -> bytes:
+    """Masks the trial's secrets wherever they appear, and other secrets by their form. All other bytes stay."""
+    text = content.decode(errors="surrogateescape")
+    return mask_secrets(text, known=record.read_secrets(), only_quoted=is_python).encode(errors="surrogateescape")
+
+
+def mask_environment(environment: Mapping[str, Any]) -> dict[str, Any]:
+    """It has no checksums, because guesses of a secret could be tried on them."""
+    return {
+        key: mask_secrets(value) if key in _SETTING_KEYS else value
+        for key, value in environment.items()
+        if key not in (CHECKSUM_KEY, CONFIG_CRC_KEY)
+    }
+
+
+def mask_plan(plan: Mapping[str, Any]) -> dict[str, Any]:
+    """The plan without secrets, and without hashes and names that were made from them."""
+    public = {key: value for key, value in plan.items() if key not in (CHECKSUM_KEY, MASK_KEY_ENTRY)}
+    masked = mask_secrets(public)
+    if masked == public:
+        return masked
+    folders = {}
+    for entry, original in zip(masked.get("trials", ()), plan.get("trials", ()), strict=True):
+        entry.pop("evaluate", None)  # only the trial's folder is compared with this hash
+        for name, digest in entry.get(EVALUATIONS, {}).items():
+            entry[EVALUATIONS][name] = mask_digest(digest, plan[EVALUATIONS][name]["settings"])
+        if entry.get("axes") != original.get("axes") and "directory" in entry:
+            identity = TrialIdentity("", entry["variant"], entry["seed"], entry["trial_id"], entry["axes"])
+            entry["directory"] = folders[original["directory"]] = identity.folder
+    for evaluation in masked.get(EVALUATIONS, {}).values():
+        evaluation.pop("masked_fingerprint", None)  # the trials' entries have it
+    if inputs := masked.get("settings", {}).get("inputs"):
+        masked["settings"]["inputs"] = {folders.get(name, name): hashes for name, hashes in inputs.items()}
+    return masked

@@ -1,0 +1,230 @@
+"""Finds in what the origins of trials differ, apart from the edits that a sweep has accepted as harmless."""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from minrl.core.file_versions import remove_version_detail
+from minrl.records.origin import ABSENT, UNKNOWN_VERSION, History, Origin
+
+ACCEPTED_EDITS_KEY = "accepted_edits"  # in plan.json
+OPEN_EDITS_KEY = "open_edits"
+STALE_CACHES_KEY = "stale_caches"
+GPU_TYPE = "the type of GPU"  # a name in `Origin.setup`
+
+WrittenVersions = Mapping[str, Collection[str]]  # the versions in which trials have left each of their outputs
+
+
+class AcceptedEdit(NamedTuple):
+    """Versions of a file, or of a part of the setup, that give the same results.
+
+    trials: the ids of the only trials for which minrl has found this to hold. Empty if the user has said so.
+    kept: the ids of the trials with these versions that the user kept by saying so.
+    """
+
+    name: str
+    versions: tuple[str, ...]
+    trials: tuple[str, ...] = ()
+    kept: tuple[str, ...] = ()
+
+
+class OpenEdit(NamedTuple):
+    """The version that a file had at the last submission, and the ids of the kept trials that have read another."""
+
+    name: str
+    version: str
+    trials: tuple[str, ...]
+
+
+class StaleCache(NamedTuple):
+    """A version of a file that a trial wrote from the version `used` of `source`, and not from the `submitted` one."""
+
+    name: str
+    version: str
+    source: str
+    used: str
+    submitted: str
+
+
+class TrialOrigin(NamedTuple):
+    trial_id: str
+    origin: Origin
+
+
+class OriginDifferences(NamedTuple):
+    """Names of files and of parts of the setup.
+
+    unequal: the trials used different versions. changed: they began with one version, which changed while some ran.
+    outputs: they changed during every trial, so the trainer probably writes them. accepted: the user has accepted them.
+    """
+
+    unequal: list[str]
+    changed: list[str]
+    outputs: list[str]
+    accepted: list[str]
+
+
+def read_open_edits(plan: Mapping[str, Any] | None) -> list[OpenEdit]:
+    entries = (plan or {}).get(OPEN_EDITS_KEY, ())
+    return [OpenEdit(entry["name"], entry["version"], tuple(entry["trials"])) for entry in entries]
+
+
+def list_outdated_files(trials: Collection[TrialOrigin], edits: Iterable[OpenEdit]) -> list[str]:
+    """The files whose submitted version some of the trials have not used. A trial may have begun anew since then."""
+    origins = {trial.trial_id: trial.origin for trial in trials}
+    outdated = set()
+    for edit in edits:
+        histories = (origins[trial].files.get(edit.name, ((0, ABSENT),)) for trial in edit.trials if trial in origins)
+        if any(version != edit.version for history in histories for _, version in history):
+            outdated.add(edit.name)
+    return sorted(outdated)
+
+
+def read_stale_caches(plan: Mapping[str, Any] | None) -> list[StaleCache]:
+    return [StaleCache(**entry) for entry in (plan or {}).get(STALE_CACHES_KEY, ())]
+
+
+def select_used_caches(
+    caches: Iterable[StaleCache], readers: Collection[Origin], study: Collection[Origin]
+) -> list[StaleCache]:
+    """Those that one of `readers` has read, unless a trial of the study got the same from the submitted source."""
+
+    def has_read(origin: Origin, name: str, version: str) -> bool:
+        return any(read == version for _, read in origin.files.get(name, ()))
+
+    return [
+        cache
+        for cache in caches
+        if any(has_read(origin, cache.name, cache.version) for origin in readers)
+        and not any(
+            origin.written.get(cache.name) == cache.version and has_read(origin, cache.source, cache.submitted)
+            for origin in study
+        )
+    ]
+
+
+def read_accepted_edits(plan: Mapping[str, Any] | None) -> list[AcceptedEdit]:
+    entries = (plan or {}).get(ACCEPTED_EDITS_KEY, ())
+    return [
+        AcceptedEdit(entry["name"], tuple(entry["versions"]), tuple(entry["trials"]), tuple(entry.get("kept", ())))
+        for entry in entries
+    ]
+
+
+def collect_written_versions(origins: Iterable[Origin]) -> WrittenVersions:
+    versions = defaultdict(set)
+    for origin in origins:
+        for name, version in origin.written.items():
+            versions[name].add(version)
+    return dict(versions)
+
+
+def find_origin_differences(
+    trials: Collection[TrialOrigin], edits: Iterable[AcceptedEdit], written: WrittenVersions | None = None
+) -> OriginDifferences:
+    """Compares the trials. A file that all had and only some have loaded is no difference: it belongs to their variant.
+
+    written: that of the whole study, if these are only some of its trials.
+    """
+    edits_by_name = defaultdict(list)
+    for edit in edits:
+        edits_by_name[edit.name].append(edit)
+    found = OriginDifferences([], [], [], [])
+    origins = list({trial.origin.digest: trial.origin for trial in trials}.values())
+    written = collect_written_versions(origins) if written is None else written
+    for name in sorted(_list_varying_names(origins)):
+        histories = _select_histories(name, trials)
+        if name in written:
+            if not _is_explained_by_writers(name, trials, written[name], edits_by_name[name]):
+                found.unequal.append(name)
+            continue
+        if histories is None:
+            found.outputs.append(name)
+            continue
+        name_edits = edits_by_name[name]
+        changed = [(trial, history) for trial, history in histories if name in trial.origin.changed]
+        ends = [(trial, (*history, (-1, trial.origin.changed[name]))) for trial, history in changed]
+        if not _agree(histories, name_edits):
+            found.unequal.append(name)
+        elif not _agree([*changed, *ends], name_edits):
+            found.changed.append(name)
+        elif not _agree([*histories, *ends], [edit for edit in name_edits if edit.trials]):
+            found.accepted.append(name)
+    return found
+
+
+def _is_explained_by_writers(
+    name: str, trials: Collection[TrialOrigin], left: Collection[str], edits: Sequence[AcceptedEdit]
+) -> bool:
+    """Whether the trials agree on a file that some trial writes. All versions that trials have `left` count as one."""
+    if UNKNOWN_VERSION in left:
+        return True
+    histories = []
+    for trial in trials:
+        origin = trial.origin
+        is_input = name not in origin.written or name not in origin.named  # a named file is recorded at the start
+        if name in origin.files and name not in origin.changed and is_input:
+            histories.append((trial, origin.files[name]))
+        elif origin.written.get(name):
+            histories.append((trial, ((0, origin.written[name]),)))
+    return _agree(histories, [*edits, AcceptedEdit(name, tuple(left))])
+
+
+def _list_varying_names(origins: Sequence[Origin]) -> set[str]:
+    """The names that are not plainly the same in all records. In a large project, these are few."""
+    counts = Counter(entry for origin in origins for entry in origin.histories.items())
+    varying = {name for (name, _), count in counts.items() if count < len(origins)}
+    return varying.union(*(origin.changed for origin in origins))
+
+
+def _select_histories(name: str, trials: Collection[TrialOrigin]) -> list[tuple[TrialOrigin, History]] | None:
+    """The histories that must agree. None for an output of the trainer."""
+    present = [(trial, trial.origin.histories[name]) for trial in trials if name in trial.origin.histories]
+    if any(any(trial.origin.packages.get(name, ())) for trial in trials):
+        # A record that could not see the trainer's own environment has the version next to minrl.
+        return [entry for entry in present if name in entry[0].origin.packages or not entry[0].origin.is_whole_project]
+    is_named = any(name in trial.origin.named for trial in trials)
+    if not is_named and any(name in trial.origin.files and not trial.origin.is_whole_project for trial in trials):
+        present += [(trial, ((0, ABSENT),)) for trial in trials if trial.origin.lacks_file(name)]
+    without = [trial for trial in trials if trial.origin.is_whole_project and name not in trial.origin.histories]
+    # With and without git, a project's files are not listed quite alike. So a file is absent only among equal lists.
+    without = [
+        trial
+        for trial in without
+        if any(
+            other.origin.is_whole_project and other.origin.lacks_git == trial.origin.lacks_git for other, _ in present
+        )
+    ]
+    if any(name in trial.origin.possible_outputs for trial, _ in present):
+        unchanged = [(trial, history) for trial, history in present if name not in trial.origin.changed]
+        if not unchanged:
+            return None
+        return unchanged if without else present  # a new file may be the unfinished output of another trial
+    is_project_file = any(trial.origin.is_whole_project and name in trial.origin.files for trial, _ in present)
+    if is_project_file and not is_named:
+        return [*present, *((trial, ((0, ABSENT),)) for trial in without)]
+    return present
+
+
+def _agree(histories: Sequence[tuple[TrialOrigin, History]], edits: Sequence[AcceptedEdit]) -> bool:
+    """Whether all trials have the same history, or one version can stand for all of theirs."""
+    if len({history for _, history in histories}) < 2:
+        return True
+    plain = [
+        (trial, tuple((step, remove_version_detail(text)) for step, text in history)) for trial, history in histories
+    ]
+    detailed = [entry for entry, without in zip(histories, plain, strict=True) if entry[1] != without[1]]
+    if 0 < len(detailed) < len(histories):
+        plain_edits = [edit._replace(versions=tuple(map(remove_version_detail, edit.versions))) for edit in edits]
+        return _agree(plain, plain_edits) and _agree(detailed, edits)
+    used = ((trial.trial_id, version) for trial, history in histories for _, version in history)
+    return bool(set.intersection(*(list_equal_versions(version, trial_id, edits) for trial_id, version in used)))
+
+
+def list_equal_versions(version: str, trial_id: str, edits: Sequence[AcceptedEdit]) -> set[str]:
+    """The versions of one file that give this trial the same result as `version`, which is among them."""
+    groups = [set(edit.versions) for edit in edits if not edit.trials or trial_id in edit.trials]
+    equal = {version}
+    while more := [group for group in groups if group & equal and not group <= equal]:
+        equal.update(*more)
+    return equal

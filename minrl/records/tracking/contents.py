@@ -1,0 +1,284 @@
+"""Derives from a trial's directory what MLflow should contain.
+
+Used to send it, to find what is missing, and to read results without MLflow.
+"""
+
+import json
+import math
+from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from minrl.config.compose import flatten_config, flatten_config_dict
+from minrl.config.run_names import build_run_description
+from minrl.core import keys
+from minrl.core.errors import DamagedError
+from minrl.core.files import read_checksummed_json
+from minrl.core.masking import mask_digest, mask_for_name, mask_secrets
+from minrl.core.run_score import (
+    AVERAGED,
+    CURVE,
+    FINAL,
+    Measure,
+    choose_measure,
+    compute_late_result,
+    find_scored_weights,
+)
+from minrl.core.values import select_evenly
+from minrl.records.directory import (
+    BASE_WEIGHTS_KEY,
+    CRASH_COUNT_KEY,
+    GROUPS_DIR,
+    HELDOUT_COUNT_KEY,
+    MIRROR_FILE,
+    MODEL_HASH_KEY,
+    ORIGIN_FILE,
+    ORIGIN_KEY,
+    REHEARSALS_DIR,
+    LifecycleState,
+    MetricLine,
+    TrialIdentity,
+    TrialRecord,
+    list_saved_steps,
+)
+from minrl.records.owner import resolve_state
+from minrl.records.reevaluation import (
+    FINGERPRINT_KEY,
+    read_all_metric_lines,
+    read_named_eval_settings,
+    read_replacing_eval_settings,
+)
+from minrl.records.source import read_trial_source
+from minrl.records.tracking.annotations import build_source_tags
+from minrl.records.tracking.sending import MAX_PARAM_LENGTH, LoggedMetricValue
+
+SAMPLES_TABLE, GROUPS_TABLE = "samples.json", "training_responses.json"
+_GROUPS_TABLE_STEPS = 5  # a browser loads the whole table
+_TABLE_COLUMNS = ["step", "problem_id", "prompt", "response", "answer", "verdict", "reward", "advantage", "kept"]
+RUN_STATUS = {
+    LifecycleState.running: "RUNNING",
+    LifecycleState.done: "FINISHED",
+    LifecycleState.diverged: "FAILED",
+    LifecycleState.stopped: "KILLED",
+    LifecycleState.failed: "FAILED",
+    LifecycleState.interrupted: "KILLED",
+}
+
+
+class RunEnd(NamedTuple):
+    """How a trial ended; at_ms is milliseconds since the epoch."""
+
+    state: LifecycleState
+    reason: str | None
+    at_ms: int
+
+
+class TrialScore(NamedTuple):
+    """A trial's result (`minrl.core.run_score`), from the metric `key`, and the weights that earned it."""
+
+    key: str
+    value: float
+    step: int
+    timestamp_ms: int
+    weights: Path | None
+    measure: Measure
+    logged: Mapping[str, float]  # the newest value of each metric
+
+    @property
+    def page_metrics(self) -> dict[str, float]:
+        return build_result_metrics(self.measure, self.value, self.logged)
+
+
+def build_result_metrics(measure: Measure, result: float, logged: Mapping[str, float]) -> dict[str, float]:
+    """The result and that of each named evaluation, under readable names for MLflow's table."""
+    results = {measure.name: result}
+    for name in filter(None, dict.fromkeys(keys.split_evaluation_key(key)[0] for key in logged)):
+        value = measure.read(logged, [keys.evaluation_key(name, weights) for weights in (AVERAGED, FINAL)])
+        if value is not None:
+            results[f"{measure.name}/{name}"] = value
+    return {key: measure.to_mlflow_value(value) for key, value in results.items()}
+
+
+def read_trial_score(record: TrialRecord) -> TrialScore | None:
+    """The score of a finished trial; None without a held-out evaluation."""
+    lines = read_all_metric_lines(record)
+    logged = {key: value for line in lines for key, value in line.metrics.items()}
+    measure = choose_measure(logged)
+    key = measure.find_key(logged)
+    if key is None:
+        return None
+    curve = {line.step: line.metrics[key] for line in lines if key in line.metrics}
+    value: float | None = curve[max(curve)]
+    last = lines[-1]
+    if key.startswith(CURVE):
+        config = record.config()
+        value = compute_late_result(curve, last.step, last.step if config.program.command else config.trainer.steps)
+    if value is None:
+        return None
+    return TrialScore(key, value, last.step, last.timestamp_ms, find_scored_weights(record.path, key), measure, logged)
+
+
+def read_final_status(record: TrialRecord) -> RunEnd | None:
+    """How the trial ended. None if it never started or still runs, because then its process writes to MLflow."""
+    status = record.status()
+    if status is None or (state := resolve_state(status, record.path)) is LifecycleState.running:
+        return None
+    return RunEnd(state, status.reason, int(status.updated_at * 1000))
+
+
+def iter_metric_values(lines: Iterable[MetricLine]) -> Iterator[LoggedMetricValue]:
+    """All values of these lines. NaN is kept. Infinity is left out, because MLflow would store it as 1.8e308."""
+    return (
+        LoggedMetricValue(key, line.step, line.timestamp_ms, value)
+        for line in lines
+        for key, value in line.metrics.items()
+        if not math.isinf(value)
+    )
+
+
+def list_artifact_files(record: TrialRecord) -> list[Path]:
+    """The artifacts of a trial that has ended."""
+    return [*record.artifacts(), record.path / "environment.json", *record.path.glob(ORIGIN_FILE)]
+
+
+def read_samples_table(record: TrialRecord, step: int | None = None) -> dict[str, list[Any]] | None:
+    """The responses of a step, by default the newest, as a table: `columns`, and `data` with one list per row.
+
+    None if there are none yet, and for a damaged file. That file is sent as it is, and `minrl doctor` reports it.
+    """
+    folder = record.path / "samples"
+    steps = list_saved_steps(folder, ".parquet")
+    if not steps or step not in (None, *steps):
+        return None
+    return _read_table(folder, [steps[0] if step is None else step], _TABLE_COLUMNS)
+
+
+def read_groups_table(record: TrialRecord) -> dict[str, list[Any]] | None:
+    """Like `read_samples_table`, for the training responses of a few steps from the first to the newest."""
+    folder = record.path / GROUPS_DIR
+    steps = select_evenly(sorted(list_saved_steps(folder, ".parquet")), _GROUPS_TABLE_STEPS)
+    return _read_table(folder, steps, [*_TABLE_COLUMNS, "tokens"]) if steps else None
+
+
+def _read_table(folder: Path, steps: list[int], columns: list[str]) -> dict[str, list[Any]] | None:
+    # Imported here, because it imports pyarrow, which `minrl status` does not need.
+    from minrl.records.samples import read_parquet_rows
+
+    try:
+        rows = [row for step in steps for row in read_parquet_rows(folder / f"step_{step}.parquet", columns)]
+    except DamagedError:
+        return None
+    return {"columns": columns, "data": [[row[name] for name in columns] for row in rows]}
+
+
+def read_run_settings(record: TrialRecord) -> dict[str, Any]:
+    """The flattened configuration, and hashes that tell models of the same name apart."""
+    return build_run_settings(flatten_config(record.config()), record.environment())
+
+
+def build_run_settings(settings: Mapping[str, Any], environment: Mapping[str, Any]) -> dict[str, Any]:
+    """The settings of a run, from its flattened configuration and its environment.json. Secrets are masked."""
+    hashes = {keys.PARAM_CONTENTS: MODEL_HASH_KEY, keys.PARAM_BASE_WEIGHTS: BASE_WEIGHTS_KEY}
+    recorded = {key: environment[name] for key, name in hashes.items() if environment.get(name) is not None}
+    if settings.get("program.command") is not None:  # another trainer does not read minrl's settings
+        prefixes: tuple[str, ...] = ("program.", "resources.", "seed")
+        if settings.get("evaluation.tuning"):
+            prefixes += ("evaluation.tuning",)
+        settings = {key: value for key, value in settings.items() if key.startswith(prefixes)}
+    return {**_mask_settings(settings), **recorded}
+
+
+def _mask_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: _mask_setting(value, name) for name, value in settings.items()}
+
+
+_mask_setting = lru_cache(maxsize=4096, typed=True)(mask_secrets)  # the trials of a sweep share most settings
+
+
+def read_run_params(record: TrialRecord) -> dict[str, str]:
+    """`read_run_settings` as texts, for MLflow."""
+    return {key: format_mlflow_param(value) for key, value in read_run_settings(record).items()}
+
+
+def read_config_keys(record: TrialRecord) -> set[str]:
+    """The dotted names of the settings in config.yaml: those that existed in the release that wrote it."""
+    return set(flatten_config_dict(record.read_config_dict()))
+
+
+def format_mlflow_param(value: str | int | float | bool | None) -> str:
+    """The value as in JSON, but text without quotes: ``null``, ``true``, ``0.2``, ``group_std``."""
+    text = value if isinstance(value, str) else json.dumps(value)
+    return text[:MAX_PARAM_LENGTH]
+
+
+def read_run_tags(record: TrialRecord, parent_run_id: str | None) -> dict[str, str]:
+    """The tags of the trial's run: its identity, model, task, environment and source."""
+    tags = build_run_tags(flatten_config(record.config()), record.environment(), record.identity(), parent_run_id)
+    tags |= read_evaluation_tags(record)
+    if (source := read_trial_source(record.path)) is not None:
+        tags |= {keys.TAG_MINRL_COMMIT: tags.get(keys.TAG_GIT_COMMIT, ""), **build_source_tags(source)}
+    return tags
+
+
+def read_evaluation_tags(record: TrialRecord) -> dict[str, str]:
+    """The tags that describe the trial's further evaluations. Raises `DamagedError`."""
+    named = {
+        name: {"settings": asked["overrides"], "fingerprint": mask_digest(asked[FINGERPRINT_KEY], asked["overrides"])}
+        for name, asked in read_named_eval_settings(record).items()
+    }
+    tags = {keys.TAG_EVALUATIONS: named, keys.TAG_REEVALUATION: read_replacing_eval_settings(record)}
+    return {tag: json.dumps(mask_secrets(content, keys.EVALUATIONS)) for tag, content in tags.items() if content}
+
+
+def build_run_tags(
+    settings: Mapping[str, Any],
+    environment: Mapping[str, Any],
+    identity: TrialIdentity,
+    parent_run_id: str | None = None,
+) -> dict[str, str]:
+    """The tags of a run, from its flattened configuration, its environment.json and its identity."""
+    names = build_run_description(_mask_settings(settings), environment.get(HELDOUT_COUNT_KEY))
+    tags = {
+        keys.TAG_KIND: "rehearsal" if identity.sweep == REHEARSALS_DIR else "trial",  # readers take only trials
+        keys.TAG_SWEEP: identity.sweep,
+        keys.TAG_VARIANT: identity.variant,
+        keys.TAG_POINT: identity.point,
+        keys.TAG_SEED: identity.seed,
+        keys.TAG_TRIAL_ID: identity.trial_id,
+        keys.TAG_AXES: json.dumps(mask_for_name(dict(identity.axes))),
+        keys.TAG_SCALE: settings.get("scale"),
+        keys.TAG_GIT_COMMIT: environment.get("git_commit"),
+        keys.TAG_GIT_DIRTY: str(bool(environment.get("git_dirty"))).lower(),
+        keys.TAG_CODE_HASH: environment.get("code_hash"),
+        keys.TAG_HARDWARE: environment.get("hardware"),
+        keys.TAG_ORIGIN: environment.get(ORIGIN_KEY),
+        keys.TAG_PARENT: parent_run_id,
+        keys.TAG_MODEL: names.model,
+        keys.TAG_TASK: names.task,
+        keys.TAG_HELDOUT: names.heldout,
+        keys.TAG_SYSTEM_TEXT: _format_system_text(environment.get("system_text")),
+        keys.TAG_DETERMINISTIC: environment.get("deterministic"),
+        keys.TAG_DIED: environment.get(CRASH_COUNT_KEY),
+    }
+    return {key: str(value) for key, value in tags.items() if value is not None}
+
+
+def _format_system_text(text: str | None) -> str | None:
+    """None if the text is not known, ``none`` if the template adds no text."""
+    return None if text is None else text[:MAX_PARAM_LENGTH] or "none"
+
+
+def final_state_tags(state: LifecycleState, reason: str | None) -> dict[str, str]:
+    return {keys.TAG_STATE: str(state), keys.TAG_FINISH_REASON: str(reason or state)}
+
+
+def read_mirror_file(path: Path) -> dict[str, object]:
+    """The content of `MIRROR_FILE`.
+
+    Empty if the trial was never sent or the file is damaged: then a new run is created.
+    """
+    try:
+        return read_checksummed_json(path / MIRROR_FILE)
+    except FileNotFoundError, DamagedError:
+        return {}

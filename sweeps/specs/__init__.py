@@ -1,1 +1,0 @@
-"""The main built-in sweeps, the others in side_studies/, and the scripts that any of them name."""

@@ -1,0 +1,1 @@
+"""Finds out what goes into a trial's records: its recipe, origin and environment, and its checkpoints."""

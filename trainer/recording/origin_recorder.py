@@ -1,0 +1,210 @@
+"""Finds out what a trial runs with, and keeps its origin.json up to date."""
+
+import os
+import sys
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+
+from minrl.config import ModelConfig, TrialConfig
+from minrl.config.choices import EngineBackend, GeneratorBackend
+from minrl.config.hub import find_cached_model_commit
+from minrl.config.machine import find_local_model_folder
+from minrl.core.file_versions import (
+    VERSION_DIGITS,
+    read_file_stamp,
+    read_file_version,
+    read_file_versions,
+)
+from minrl.core.gpus import read_visible_gpus
+from minrl.records.directory import BASE_WEIGHTS_KEY, TrialRecord
+from minrl.records.origin import (
+    UNKNOWN_VERSION,
+    Origin,
+    hash_entry_names,
+    read_origin,
+    start_histories,
+    write_origin,
+)
+from minrl.records.origin_differences import GPU_TYPE
+from minrl.records.repository import read_repository_commit
+from minrl.trainer.custom_code.dependencies import list_custom_source_files, list_parameter_files
+from minrl.trainer.custom_code.file_reads import (
+    FileRead,
+    is_written_by_custom_code,
+    list_imported_names,
+    list_listed_folders,
+    list_loaded_files,
+    list_outputs,
+)
+from minrl.trainer.custom_code.loading import get_code_search_folder
+from minrl.trainer.custom_code.trial_hashes import has_custom_code
+from minrl.trainer.recording.base_model import BASE_ID
+from minrl.trainer.recording.content_hashes import pretrained_model_hash
+from minrl.trainer.recording.data_versions import hash_datasets
+from minrl.trainer.recording.environment import find_package_version, list_gpu_names
+from minrl.trainer.recording.packages import SiteFolder, list_own_sites, read_package_versions
+from minrl.trainer.recording.project_files import (
+    ProjectFile,
+    ProjectLinks,
+    find_project_root,
+    is_script,
+    name_project_file,
+    read_named_folders,
+)
+
+MAX_VERSIONS = 3  # of one file in a trial. A file that changes more often is probably written by a subprocess
+_COMMON_LIBRARIES = ("torch", "transformers", "peft", "flash-attn", "math-verify", "reasoning-gym", "verifiers")
+_VLLM, _DEEPSPEED, _OTHER_TRAINERS = ("vllm",), ("deepspeed",), ("trl", "verl", "openrlhf", "sglang")
+LIBRARIES = (*_COMMON_LIBRARIES, *_VLLM, *_DEEPSPEED, *_OTHER_TRAINERS)
+
+
+def find_trial_root(config: TrialConfig) -> Path:
+    """The root of the project that the trial belongs to."""
+    folder = config.program.folder if config.program.command else get_code_search_folder()
+    return find_project_root(Path(folder or os.getcwd()))
+
+
+def describe_setup_versions(config: TrialConfig, root: Path) -> dict[str, str]:
+    """The versions of the libraries, data and given models with which minrl's trainer would start here."""
+    if config.program.command is not None:
+        return {}
+    packages = [
+        *_COMMON_LIBRARIES,
+        *(_VLLM if config.rollout.backend is GeneratorBackend.vllm else ()),
+        *(_DEEPSPEED if config.engine.backend is EngineBackend.deepspeed else ()),
+    ]
+    versions = {package: find_package_version(package) for package in packages}
+    for path, digest in hash_datasets(config).items():
+        versions[name_project_file(path, root)] = digest[:VERSION_DIGITS]
+    for model in filter(None, (config.model.path, *config.model.other_paths.values())):
+        if (folder := find_local_model_folder(model)) is not None:
+            versions[name_project_file(folder, root)] = pretrained_model_hash(ModelConfig(model))
+        else:
+            versions[model] = find_cached_model_commit(model)
+    return {name: version for name, version in versions.items() if version is not None}
+
+
+class OriginRecorder:
+    """Records the origin of a trial of minrl's trainer. Create it once the task and the base model are loaded.
+
+    step: the number of steps that are done. A new evaluation of a finished trial passes its last step.
+    """
+
+    def __init__(self, record: TrialRecord, config: TrialConfig, step: int) -> None:
+        self._record, self._has_custom_code = record, has_custom_code(config)
+        self._root = find_trial_root(config)
+        self._names: dict[str, str] = {}
+        self._links = ProjectLinks(self._root) if self._has_custom_code else None
+        self._get_site = cache(SiteFolder)
+        # Compiled code may read or write the files in parameters, which no event shows.
+        paths = map(os.path.abspath, list_parameter_files(config) if self._has_custom_code else ())
+        self._declared = {
+            path: FileRead(version, read_file_stamp(path), is_database=True)
+            for path in paths
+            if (version := read_file_version(path)) is not None
+        }
+        setup = describe_setup_versions(config, self._root) | describe_gpu(config)
+        environment = record.environment()
+        if BASE_WEIGHTS_KEY in environment:
+            setup[f"the weights of base model {environment.get(BASE_ID, '')[:8]}"] = environment[BASE_WEIGHTS_KEY]
+        self._libraries = setup.keys()
+        sources = list_custom_source_files(config) if self._has_custom_code else ()
+        named = frozenset(name_project_file(path, self._root) for path in (*sources, *self._declared))
+        started = Origin(setup=start_histories(setup), commits=list_commits(self._root), named=named)
+        self.origin = (read_origin(record.path) or Origin()).rewind(step).extend(step, started)
+        write_origin(record, self.origin)
+
+    def add_loaded_files(self, step: int) -> None:
+        """Adds what custom code has loaded since `step` steps were done."""
+        if self._links is None:
+            return
+        versions, changed, gone = {}, dict[str, str](), set()
+        files = list_loaded_files()
+        for path, read in (self._declared | files).items():
+            name = self._names[path] = self._names.get(path) or name_project_file(path, self._root)
+            stamp = read_file_stamp(path)
+            is_temporary = stamp is None and not path.endswith(".py") and not self.origin.files.get(name)
+            if is_temporary or is_written_by_custom_code(path):
+                gone.add(name)
+            elif len(self.origin.files.get(name, ())) >= MAX_VERSIONS and not path.endswith(".py"):
+                changed[name] = UNKNOWN_VERSION
+            else:
+                versions[name] = read.version
+                changed |= {name: UNKNOWN_VERSION} if read.is_database and stamp != read.stamp else {}
+        gone |= {name for path, name in self._names.items() if is_written_by_custom_code(path)}
+        packages = dict.fromkeys(self._list_packages(list_imported_names(files)), ("",))
+        setup = start_histories(read_package_versions(packages, self._root, self._get_site))
+        versions = self._links.add_aliases({name: versions[name] for name in versions.keys() - changed}) | versions
+        loaded = Origin(
+            start_histories(versions), setup, possible_outputs=frozenset(changed), changed=changed, packages=packages
+        )
+        origin = self.origin.extend(step, loaded).extend(step, self._describe_listed_folders())
+        origin = replace(origin, files={name: history for name, history in origin.files.items() if name not in gone})
+        if origin != self.origin:
+            self.origin = origin
+            write_origin(self._record, origin)
+
+    def _describe_listed_folders(self) -> Origin:
+        """Shows which files were new to the trial, apart from its own outputs. Temporary folders are left out."""
+        listings = {path: names for path, names in list_listed_folders().items() if os.path.isdir(path)}
+        prefixes = tuple(path + os.sep for path in listings)
+        outputs = (path for path in list_outputs() if path.startswith(prefixes) and os.path.exists(path))
+        folders = {name_project_file(path, self._root): names for path, names in listings.items()}
+        return Origin(
+            written={name_project_file(path, self._root): UNKNOWN_VERSION for path in outputs},
+            folders={
+                name: hash_entry_names(names) for name, names in folders.items() if name not in self.origin.folders
+            },
+            listed=frozenset(folders),
+        )
+
+    def _list_packages(self, imported: set[str]) -> list[str]:
+        """The installed packages with these top-level names, besides the trainer's own libraries."""
+        sites, names = map(self._get_site, list_own_sites()), imported - {"minrl"}
+        return sorted(
+            {package for site in sites for name in names for package in site.list_packages(name)} - self._libraries
+        )
+
+
+def describe_project(
+    root: Path, named: Collection[Path], files: Mapping[str, ProjectFile]
+) -> tuple[Origin, dict[str, ProjectFile]]:
+    """The origin of a custom trainer whose reads minrl cannot see, and the files in it.
+
+    named: the files and folders that its commands name. files: those of `read_project_files`.
+    """
+    found = {**files, **read_named_folders(root, named)}
+    names = {name_project_file(path, root): str(path) for path in named if not path.is_dir()}
+    versions = read_file_versions(names.values())
+    for name, path in names.items():
+        if (version := versions[path]) is not None:
+            is_users = found[name].is_users if name in found else is_script(Path(path))
+            found[name] = ProjectFile(version, read_file_stamp(path), is_users)
+    origin = Origin(
+        start_histories({name: file.version for name, file in found.items()}),
+        start_histories({name: version for name in LIBRARIES if (version := find_package_version(name))}),
+        is_whole_project=True,
+        named=frozenset(names),
+        possible_outputs=frozenset(name for name, file in found.items() if not file.is_users),
+        lacks_git=True,
+    )
+    return origin, found
+
+
+def list_commits(root: Path) -> tuple[str, ...]:
+    commit = read_repository_commit(root) if (root / ".git").exists() else None
+    return () if commit is None else (commit,)
+
+
+def describe_gpu(config: TrialConfig) -> dict[str, str]:
+    if not config.resources.gpus:
+        return {}
+    names = list_gpu_names() if "torch" in sys.modules and config.program.command is None else _query_visible_gpus()
+    return {GPU_TYPE: " and ".join(sorted(set(names)))} if names else {}
+
+
+def _query_visible_gpus() -> list[str]:
+    """The names of this process's GPUs, without starting CUDA."""
+    return [gpu.name for gpu in read_visible_gpus().values() if gpu]

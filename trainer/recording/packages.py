@@ -1,0 +1,101 @@
+"""Finds the installed package to which a file belongs, in any Python environment, and its version."""
+
+import base64
+import hashlib
+import os
+import re
+import sys
+from collections import defaultdict
+from collections.abc import Callable, Collection, Mapping
+from functools import cache, cached_property
+from pathlib import Path
+
+from minrl.core.file_versions import add_version_detail, hash_content, read_file_stamp
+from minrl.trainer.recording.project_files import locate_project_file
+
+_SITE_PATH = re.compile(r"(.*?/(?:site|dist)-packages)/([^/]+)")
+_METADATA_FOLDER = re.compile(r"([^-]+)(?:-.*)?\.(?:dist|egg)-info")
+_RECORDED_MODULE = re.compile(r"^(\w[^,\n]*\.py),(?:sha256=)?([^,\n]*),", re.MULTILINE)
+_TOP_LEVEL_NAME = re.compile(r"^[\w-]+", re.MULTILINE)
+
+
+class SiteFolder:
+    """The packages in one folder site-packages, as they are on first use."""
+
+    def __init__(self, path: str) -> None:
+        self.path = path
+        self.read_version = cache(self._read_version)
+
+    @cached_property
+    def is_minrls(self) -> bool:
+        """Whether this process imports from it."""
+        return os.path.realpath(self.path) in {os.path.realpath(entry) for entry in list_own_sites()}
+
+    def list_packages(self, entry: str) -> list[str]:
+        """The packages that have installed this file or folder at the top. A namespace has several."""
+        return self._packages_by_entry.get(entry.partition(".")[0], [])
+
+    def _read_version(self, package: str) -> str | None:
+        if (folder := self._metadata_folders.get(package)) is None:
+            return None
+        metadata = _read_text(folder / "METADATA") or _read_text(folder / "PKG-INFO") or _read_text(folder)
+        found = re.search(r"^Version: *(\S+)", metadata, re.MULTILINE)
+        if found is None or not (record := _read_text(folder / "RECORD")):
+            return found[1] if found else None
+        return add_version_detail(found[1], self._hash_modules(record, (folder / "RECORD").stat().st_mtime_ns))
+
+    def _hash_modules(self, record: str, installed_ns: int) -> str:
+        """Distinguishes two commits of one version, and a package that the user has edited in place."""
+        digests = dict(_RECORDED_MODULE.findall(record))
+        for name in digests:
+            path = os.path.join(self.path, name)
+            if (stamp := read_file_stamp(path)) is not None and stamp[0] > installed_ns:
+                digest = hashlib.sha256(Path(path).read_bytes()).digest()
+                digests[name] = base64.urlsafe_b64encode(digest).decode().rstrip("=")
+        return hash_content(repr(sorted(digests.items())).encode())
+
+    @cached_property
+    def _metadata_folders(self) -> dict[str, Path]:
+        matches = ((_METADATA_FOLDER.fullmatch(path.name), path) for path in sorted(Path(self.path).glob("*-info")))
+        return {re.sub(r"[_.]+", "-", match[1]).lower(): path for match, path in matches if match}
+
+    @cached_property
+    def _packages_by_entry(self) -> dict[str, list[str]]:
+        packages = defaultdict(list)
+        for package, folder in self._metadata_folders.items():
+            listing = _read_text(folder / "RECORD") or _read_text(folder / "top_level.txt")
+            for entry in {*_TOP_LEVEL_NAME.findall(listing), package.replace("-", "_")} - {"__pycache__"}:
+                packages[entry].append(package)
+        return packages
+
+
+def read_package_versions(
+    packages: Mapping[str, Collection[str]], root: Path, get_site: Callable[[str], SiteFolder]
+) -> dict[str, str]:
+    """The present versions of `Origin.packages`, except for those that are not on this machine."""
+    versions = {}
+    for name, folders in packages.items():
+        paths = [locate_project_file(folder, root) for folder in folders if folder]
+        own = list_own_sites() if "" in folders else []
+        package = name.partition(" ")[0]
+        found = [get_site(path).read_version(package) for path in paths]
+        found.append(next(filter(None, (get_site(path).read_version(package) for path in own)), None))
+        if any(found):
+            versions[name] = " and ".join(sorted(set(filter(None, found))))
+    return versions
+
+
+def list_own_sites() -> list[str]:
+    """The folders site-packages from which this process imports."""
+    return [path for path in sys.path if split_installed_path(path + "/any")]
+
+
+def split_installed_path(path: str) -> tuple[str, str] | None:
+    """The folder site-packages with this path, and the entry of that folder. None for a path outside any."""
+    match = _SITE_PATH.match(path)
+    return (match[1], match[2]) if match else None
+
+
+def _read_text(path: Path) -> str:
+    """Empty if it is no file."""
+    return path.read_text(errors="replace") if os.path.isfile(path) else ""

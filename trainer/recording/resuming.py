@@ -1,0 +1,132 @@
+"""Resumes trials with changed settings, and records the changes."""
+
+import glob
+import time
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from minrl.config import TrialConfig
+from minrl.config.compose import (
+    compose,
+    flatten_config,
+    flatten_config_dict,
+    override_key,
+)
+from minrl.config.schema import TRUNKS_KEY
+from minrl.core.errors import ConfigError, DamagedError
+from minrl.records.checksums import CHECKSUMS_FILE
+from minrl.records.directory import (
+    CHANGES_KEY,
+    CODE_WARNINGS,
+    MIRROR_FILE,
+    OVERRIDES_KEY,
+    LifecycleState,
+    TrialIdentity,
+    TrialRecord,
+    TrialStatus,
+)
+from minrl.records.earlier_ends import save_earlier_end
+from minrl.records.file_changes import FileChanges
+from minrl.records.reevaluation import delete_final_evaluation
+from minrl.records.upgrade import find_outdated_reason
+from minrl.trainer.custom_code.static_analysis import settings_read_by_custom_code
+from minrl.trainer.recording.input_hashes import is_output
+from minrl.trainer.recording.recipes import build_recipe, diff_inputs, diff_settings, read_recipe
+from minrl.trainer.recording.recorded_defaults import find_changed_defaults, keep_recorded_defaults
+
+ID_DIGITS = 8  # digits of the trial's id at the end of its folder's name
+
+
+def diff_configs(before: TrialConfig, after: TrialConfig) -> dict[str, tuple[object, object]]:
+    """The settings that differ, each with both values."""
+    old, new = flatten_config(before), flatten_config(after)
+    return {key: (old.get(key), new.get(key)) for key in {**old, **new} if old.get(key) != new.get(key)}
+
+
+def find_trial_to_resume(
+    folder: Path, identity: TrialIdentity, config: TrialConfig, overrides: Sequence[str]
+) -> tuple[TrialIdentity, TrialConfig]:
+    """Finds the trial of `minrl train` in `folder` that has this name and recipe, perhaps from an earlier release.
+
+    Returns its identity and the configuration to resume it with, or `identity` and `config` if there is no such trial.
+    `overrides` are the settings as the user writes them now.
+    """
+    if (folder / identity.folder).exists():  # a damaged file is repaired when the trial resumes
+        return identity, config
+    records = [TrialRecord(path) for path in folder.glob(f"{glob.escape(identity.folder[:-ID_DIGITS])}*")]
+    file_changes = FileChanges(folder)
+    for record in sorted(records, key=lambda candidate: candidate.path.stat().st_mtime, reverse=True):
+        try:
+            recorded, environment = record.config(), record.environment()
+            given = environment.get(OVERRIDES_KEY, overrides)
+            named = {TRUNKS_KEY, *(override_key(override) for override in overrides if override not in given)}
+            changes = find_changed_defaults(recorded, compose(given)) if OVERRIDES_KEY in environment else []
+            resumed = keep_recorded_defaults(config, changes, named)
+            stored, planned = read_recipe(recorded, environment), build_recipe(resumed)
+            edits = [label for label in diff_inputs(stored, planned) if not is_output(label, environment, file_changes)]
+            if not edits and not diff_settings(stored, planned):
+                return record.identity(), resumed
+        except ConfigError, DamagedError, FileNotFoundError:  # damaged, or with settings that are no longer valid
+            continue
+    return identity, config
+
+
+def update_record_for_resume(record: TrialRecord, config: TrialConfig) -> TrialStatus | None:
+    """Resumes a trial with `config`, and returns its status; None if it has none yet.
+
+    The record keeps each change with its time and step. A finished trial continues if `config` has more steps, and
+    keeps its earlier end. MLflow gets a new run, because it cannot change a run's parameters.
+
+    Raises `ConfigError` if it has steps left that minrl can no longer take as the trial began.
+    """
+    status = record.status()
+    is_over = status is not None and status.state.final and not has_more_steps(status, config.trainer.steps)
+    if not is_over and (reason := why_results_outdated(record)):
+        raise ConfigError(f"{record.path.name} cannot continue, because {reason}: train it again with --retrain")
+    if status is not None and has_more_steps(status, config.trainer.steps):
+        save_earlier_end(record, status.step, config.trainer.keep_earlier_models)
+    settings = diff_configs(record.config(), config)
+    if settings:
+        _record_change(record, status, {"settings": settings})
+        if status is not None and status.step:
+            _record_setting_warnings(record, settings.keys() & settings_read_by_custom_code(config), status.step)
+        record.write_config(config)
+        (record.path / MIRROR_FILE).unlink(missing_ok=True)
+    if status is not None and has_more_steps(status, config.trainer.steps):
+        status = replace(status, state=LifecycleState.interrupted, steps=config.trainer.steps)
+        (record.path / CHECKSUMS_FILE).unlink(missing_ok=True)
+        delete_final_evaluation(record)
+        record.write_status(status)
+    return status
+
+
+def _record_setting_warnings(record: TrialRecord, settings: Collection[str], step: int) -> None:
+    """Records a warning for each changed setting that custom code reads.
+
+    Matching makes such a change another trial. This covers a trial that is resumed without it.
+    """
+    for key in sorted(settings):
+        environment = record.environment()
+        line = f"custom code reads {key}, which changed after step {step}. Use algorithm.step_params for such values"
+        record.write_environment({**environment, CODE_WARNINGS: [*environment.get(CODE_WARNINGS, ()), line]})
+
+
+def why_results_outdated(record: TrialRecord) -> str | None:
+    """Why minrl may train the recorded trial differently today; None if it would not, or if its record is lost."""
+    try:
+        return find_outdated_reason(record.environment(), lambda: flatten_config_dict(record.read_config_dict()))
+    except DamagedError, FileNotFoundError:  # reported as a fault of the trial
+        return None
+
+
+def has_more_steps(status: TrialStatus, steps: int) -> bool:
+    """Whether a finished trial has steps left if it is to take `steps`. A trial that a stop rule ended has none."""
+    return status.state is LifecycleState.done and status.reason is None and status.step < steps
+
+
+def _record_change(record: TrialRecord, status: TrialStatus | None, details: Mapping[str, Any]) -> None:
+    environment = record.environment()
+    change = {"step": status.step if status else 0, "at": round(time.time(), 3), **details}
+    record.write_environment({**environment, CHANGES_KEY: [*environment.get(CHANGES_KEY, ()), change]})

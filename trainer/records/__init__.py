@@ -1,1 +1,0 @@
-"""The folder of a trial: metrics, samples, checkpoints, its id and environment."""
