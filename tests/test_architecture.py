@@ -14,7 +14,18 @@ import pytest
 from tests.conftest import CORE_PATHS, THOROUGH_RULES, is_listed_as_thorough
 
 ROOT = Path(__file__).parent.parent
-PACKAGES = ("minrl/core", "trainer", "analysis", "sweeps", "dashboards", "minrl/extras", "minrl/api", "minrl/cli")
+PACKAGES = (
+    "minrl/core",
+    "minrl/config",
+    "minrl/records",
+    "trainer",
+    "analysis",
+    "sweeps",
+    "dashboards",
+    "minrl/extras",
+    "minrl/api",
+    "minrl/cli",
+)
 HEAVY = ("torch", "ray", "vllm", "transformers", "deepspeed", "mlflow", "pandas", "plotly", "numpy", "hydra")
 
 
@@ -108,7 +119,6 @@ LIGHT = (
     "minrl/config/unused_settings.py",
     "minrl/config/validate.py",
     "trainer/custom_code/approved_hashes.py",
-    "minrl/core/file_hashes.py",
     "trainer/custom_code/source_hashes.py",
     "trainer/custom_code/task_loading.py",
     "trainer/custom_code/trial_hashes.py",
@@ -131,7 +141,6 @@ LIGHT = (
     "minrl/records/result_versions.py",
     "minrl/records/stop_request.py",
     "trainer/recording/trial_ids.py",
-    "minrl/core/rollout.py",
     "trainer/trial/forecast/compute_time.py",
     "trainer/trial/forecast/estimate.py",
     "trainer/trial/forecast/fitting.py",

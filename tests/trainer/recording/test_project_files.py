@@ -5,10 +5,10 @@ import subprocess
 
 import pytest
 
+from minrl.core import file_hashes, file_versions
 from minrl.core.file_versions import matches_version, read_file_version, read_file_versions
 from minrl.records.origin import Origin
 from minrl.records.origin_differences import TrialOrigin, find_origin_differences
-from minrl.trainer.custom_code import file_hashes, file_versions
 from minrl.trainer.recording.project_files import find_project_root, name_project_file, read_project_files
 
 COUNTED = {
