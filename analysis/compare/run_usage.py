@@ -1,4 +1,7 @@
-"""Records for each run of a comparison whether it is used, and why not, and puts this into words."""
+"""Records for each run of a comparison whether it is used, and why not, and puts this into words.
+
+Each estimate lists all runs that it was given, and a view shows this next to the number.
+"""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass

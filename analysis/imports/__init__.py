@@ -8,6 +8,8 @@
   study, `summary` prints it, and `writing` saves it.
 
 This module has `LoggedRun`, the form in which all of them pass runs.
+
+If two readings of a file fit, record an `ImportDoubt`, which makes the study a draft.
 """
 
 import re

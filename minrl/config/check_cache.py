@@ -2,6 +2,9 @@
 
 A result is used again only with the same inputs, machine, packages and code of minrl. Errors are never kept. A trial
 checks its model and data again without this cache.
+
+Planning an unchanged model on a CPU must not import PyTorch. So a check that needs it goes through this cache, with all
+that it reads as inputs. For custom code, these are the files that it has loaded.
 """
 
 import hashlib

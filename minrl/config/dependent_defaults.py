@@ -1,6 +1,9 @@
 """Replaces the values that a scale has chosen for its own model or data, if the user trains on others.
 
 They never depend on the machine. A setting of the user always stays.
+
+A scale has its best settings, and `minrl init` adds none. What follows the machine is `OPERATIONAL`, and is chosen when
+a trial starts.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Which passes through a model an algorithm needs before its updates. The step and the forecast both follow this."""
+"""Which passes through a model an algorithm needs before its updates. The step and the forecast both follow this.
+
+Samples with zero advantage do not run through the model again, but count in averages. All samples run if there is a KL
+loss, an entropy bonus, or a custom loss with a gradient at zero advantage. Scoring follows the same rule, unless
+`rollout.score_problems` is null.
+"""
 
 import math
 

@@ -1,6 +1,9 @@
 """Lets a process read and import a copy of the user's code instead of the files, which may have changed since.
 
 The Python processes that it starts import the same copy (`minrl.core.copy_importer`).
+
+The copy replaces the content of files, and not their place, because users' code reads and writes next to itself. So
+read custom code only through this module.
 """
 
 import ast

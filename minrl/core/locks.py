@@ -1,4 +1,9 @@
-"""Locks on files, which end with the process that holds them. Some network file systems have none, or local ones."""
+"""Locks on files, which end with the process that holds them. Some network file systems have none, or local ones.
+
+A process that writes a folder locks its file `alive`, and is alive while it holds that lock. So a copy of a folder has
+no live owner. Where no lock can be seen, as from another machine, a process counts as dead after three minutes without
+a heartbeat.
+"""
 
 import errno
 import hashlib

@@ -2,6 +2,9 @@
 
 A certain secret becomes `MASK`. The mask of a guessed one ends with its private hash, so different values stay
 different wherever masked settings are compared or named. `minrl.core.secret_names` tells the two apart.
+
+Pass every setting, command or error that is printed or leaves the runs folder through `mask_secrets`, and build a name
+with `mask_for_name`. A hash that leaves the runs folder is made from masked settings.
 """
 
 import ast

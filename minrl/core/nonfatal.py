@@ -1,6 +1,8 @@
 """Keeps training alive if an estimate, a display or the output itself fails.
 
 Put estimates and displays into `warn_on_error`. Keep checks, exit codes and all that trials need outside of it.
+
+Tests set `MINRL_STRICT=1`, which raises the errors of estimates and displays.
 """
 
 import os

@@ -4,6 +4,10 @@ Letters for dimensions in the whole package: P problems in a step, n responses p
 responses, L tokens in a padded row, T tokens in one response, V entries in the vocabulary.
 
 Checkpoints restore these classes by position. So add fields only at their end, with defaults.
+
+`Rollout.response_ids` has only the policy's own tokens, of all turns. Replies and a response prefix are in
+`Rollout.inserted`, and only `trainer.models.collate` puts them into the sequence. So no loss or metric needs a mask.
+Sampled tokens are never decoded and encoded again.
 """
 
 from __future__ import annotations

@@ -6,6 +6,8 @@ The result is the held-out accuracy. If a reward has no rule for "correct", it i
 The result is the number that `minrl compare` tests by default: the final evaluation of the averaged weights, or else
 that of the last weights. Without a final evaluation, it is the mean of the held-out curve over the last quarter of the
 steps.
+
+For `Runs`, call `choose_runs_measure`. Never write "accuracy" or a percent sign into the label of a result yourself.
 """
 
 from collections.abc import Collection, Mapping, Sequence

@@ -2,6 +2,8 @@
 
 Every source of randomness uses ``derive_seed(run_seed, "purpose", step)``. So a resumed trial, or another variant with
 the same seed, draws the same numbers for the same purpose at the same step.
+
+This includes the global generators for custom code (`trainer.custom_code.isolation`).
 """
 
 import hashlib

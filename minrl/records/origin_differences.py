@@ -1,4 +1,8 @@
-"""Finds in what the origins of trials differ, apart from the edits that a sweep has accepted as harmless."""
+"""Finds in what the origins of trials differ, apart from the edits that a sweep has accepted as harmless.
+
+Plans and verdicts both ask this. A lost record never counts as equal. A recipe covers only the files that settings name
+or import, and decides what is trained again. The origin covers all that a trial has read, and decides about verdicts.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence

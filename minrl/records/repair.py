@@ -2,6 +2,9 @@
 
 A repair deletes nothing, and never makes a finished trial train again. An unfinished trial repeats the steps whose
 lines of metrics are lost, bit for bit.
+
+A finished trial stays finished: `TrialRecord` keeps copies of the records that it writes. An I/O error fails the
+attempt, and is no corruption.
 """
 
 import json

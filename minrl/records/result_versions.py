@@ -3,6 +3,8 @@
 Editing the trainer's source invalidates no trials. If a change alters what a trial computes beyond rounding,
 `tests/trainer/recording/test_result_versions.py` fails. Then either correct the change, or give `RESULTS_VERSION` a new
 value, and tell `records.upgrade` which stored trials are affected.
+
+minrl keeps no old way to train: a trial that would mix two versions does not continue.
 """
 
 RESULTS_VERSION = "1e7a94c3b6f20d85"  # trials record it as ``code_hash``

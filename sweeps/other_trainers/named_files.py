@@ -2,6 +2,9 @@
 
 The command runs as written, unless the user has edited one of them. The submitted version then stands in for it, under
 a hidden name next to the original, so that it finds the same modules and files.
+
+A command runs as written. A copy stands in only for an edited file, and `records.copy_rules` decides what may be
+copied.
 """
 
 import hashlib

@@ -1,4 +1,8 @@
-"""Copies the code of trials when a sweep is submitted, and switches a process to such a copy."""
+"""Copies the code of trials when a sweep is submitted, and switches a process to such a copy.
+
+Waiting trials have their own copy of the code, as in DVC's queue. minrl copies only the files that trials name or
+import, so it needs no repository and no commit. `list_code_files` is the one finder of a user's code.
+"""
 
 import os
 import sys

@@ -1,4 +1,8 @@
-"""Reads the state of each trial from a sweep's plan and the trials' folders. Changes nothing."""
+"""Reads the state of each trial from a sweep's plan and the trials' folders. Changes nothing.
+
+A process remembers the row of a finished, intact trial until one of its records changes. If a row reads another file,
+add it to `_ROW_FILES`.
+"""
 
 import os
 import shutil

@@ -1,6 +1,9 @@
 """Finds planned trials among all that a sweep ever had, and names the new ones.
 
 So running a sweep again, undoing an edit or renaming a variant trains nothing again.
+
+A trial is looked for among all that the sweep ever had. A trial outside the newest plan is *retired*, and only `minrl
+doctor` removes it.
 """
 
 import itertools

@@ -2,6 +2,8 @@
 
 submissions/<number>-<random>.json   never changes; the newest has the sweep's plan
 submissions/code/<hash>/<file>       each version of a file, stored once
+
+A submission records its folders as paths from the runs folder, so a moved or copied project is its own.
 """
 
 import hashlib

@@ -1,4 +1,8 @@
-"""Decides which process runs a sweep, and keeps submissions and the ends of runners apart."""
+"""Decides which process runs a sweep, and keeps submissions and the ends of runners apart.
+
+Processes communicate only through files. A submission and the end of a runner take the same lock, so no submission goes
+to a runner that has ended.
+"""
 
 import itertools
 import os

@@ -1,6 +1,9 @@
 """Splits groups into mini-batches, and only then drops rejected samples.
 
 This order gives all variants of a seed the same prompts in each update, and the same number of updates.
+
+`trainer.shuffle_responses` cuts them by response instead, in the same way for all variants of a seed. A step function
+may depart from this: `trainer.step.step_metrics` logs how, and `analysis.compare.training_notes` reports it.
 """
 
 import random

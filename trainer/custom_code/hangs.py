@@ -3,6 +3,8 @@
 It uses SIGVTALRM, because reward functions such as Math-Verify use SIGALRM themselves. The signal has two sources.
 A thread sends it to code that waits. The kernel sends it to code that computes, since 9**9**9**9 blocks all threads.
 Compiled code that never checks for signals cannot be interrupted: `sweeps.progress.stalls` reports that.
+
+Grading that hangs is an error, and never a wrong answer.
 """
 
 import signal

@@ -1,6 +1,8 @@
 """Reads the signatures and type hints of users' functions and classes.
 
 Python evaluates a hint only when something reads it. So a hint may use a name that is imported only for type checkers.
+
+Read their signatures only through this module.
 """
 
 import collections.abc

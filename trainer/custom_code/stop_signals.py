@@ -5,6 +5,8 @@ code, which may count correct answers as wrong. A pool or a server stays dead, s
 
 The rule: once this process has received a stop signal, it uses no new result of custom code. Run such code within
 `track_custom_results`. Call `confirm_custom_results` before a result changes the weights or is written to a file.
+
+A signal handler that lets a trial continue must call `record_stop_signal`.
 """
 
 import os

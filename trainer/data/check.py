@@ -1,6 +1,8 @@
 """The one check of a trial's data. Dry runs, sweeps, rehearsals and trials all call `check_data`.
 
 It imports torch only for a given model, whose tokenizer it needs.
+
+It covers every prompt that a trial will use, and no caller discards its errors.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 bfloat16 has 8 significant bits. A small number that is added to a bfloat16 value is therefore lost. This happens if an
 adapter is merged into its weight W. It also happens if the adapter's output is added to the rounded W x, as peft and
 vLLM do. `linear_with_adapter` adds it to the float32 sum of that product instead, before the only rounding.
+
+For the same reason, optimizers and averages keep float32 weights.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence

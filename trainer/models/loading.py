@@ -1,6 +1,8 @@
 """Loads a model of any family with transformers, and accounts for each tensor of the model and of its files.
 
 transformers only logs a tensor that is missing or left over. It then trains random weights, or another network.
+
+So load models only here. `Engine.weights` includes stored buffers, and each copy and save checks that it is complete.
 """
 
 import logging

@@ -1,4 +1,7 @@
-"""Finds a user's project, names its files, and lists them for a custom trainer whose reads minrl cannot see."""
+"""Finds a user's project, names its files, and lists them for a custom trainer whose reads minrl cannot see.
+
+A project's root comes from `.git` and the ignore files, and never from git's answer.
+"""
 
 import os
 import re

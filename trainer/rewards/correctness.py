@@ -1,4 +1,7 @@
-"""Turns the values of reward functions into verdicts, and detects when the default rule for that is a guess."""
+"""Turns the values of reward functions into verdicts, and detects when the default rule for that is a guess.
+
+With guessed verdicts, the result is the mean score, and a method that needs verdicts does not train.
+"""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass

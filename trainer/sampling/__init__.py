@@ -3,6 +3,8 @@
 A sampler samples responses from the policy at `rollout.temperature`, without top-p or top-k. A response ends with one
 of the model's EOS tokens (`trainer.models.eos_tokens`), or at the maximum length. Evaluations may sample
 differently.
+
+Except for rounding, a response does not depend on others in its batch. With vLLM, each has its own seed.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 All episodes take their turns in step: the sampler samples one turn of each, then the task answers them all.
 `rollout.max_response_length` covers everything after the prompt. So an episode needs no more memory than a response.
+
+Turns belong to the task, and not to the step function, because evaluations must play the same episodes.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 After T steps, the weights of step t have the share (t^p - (t - 1)^p) / T^p, where p is `evaluation.average_power`. This
 is the power-function average of arXiv 2312.02696. Unlike a mean over a fixed window, it needs no planned last step. So
 it is also right for a trial that stops early, or that later takes more steps. Training never reads it.
+
+On a GPU, a thread reads the weights, so call `RunningAverage.wait` before anything changes them.
 """
 
 import logging

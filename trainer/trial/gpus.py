@@ -3,6 +3,8 @@
 A file on this machine lists the reservations. Each has a lock file, which its runner and the processes of its trial
 hold together. It lasts while any of them does, or while a process of its command is left. The driver reports what other
 programs use. Under Slurm, a runner sees only the GPUs of its job.
+
+A GPU's id is its UUID.
 """
 
 import hashlib

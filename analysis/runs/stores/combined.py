@@ -1,4 +1,7 @@
-"""Reads a sweep from its trial folders, and from MLflow only what they lack."""
+"""Reads a sweep from its trial folders, and from MLflow only what they lack.
+
+MLflow is read only through its client, which is slow.
+"""
 
 import os
 from collections.abc import Iterator, Sequence

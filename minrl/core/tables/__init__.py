@@ -1,6 +1,8 @@
 """Reads tables from CSV, Excel, JSON, Parquet and Arrow files. The suffix gives the format.
 
 `read_table` returns a pandas frame. `open_table` reads the rows of a large file one at a time.
+
+Nothing is guessed: text is UTF-8, and if two readings fit, the error names both.
 """
 
 from __future__ import annotations

@@ -17,4 +17,7 @@ The modules follow the data:
 | `clues` | describes the weights if there is none, and lists what the run could not see |
 | `experiment`, `result` | minrl's settings for the formula, and the answer |
 | `run` | calls these in turn |
+
+An audit matches only what it has measured. Its search never sees the expectation, and formulas are compared by their
+fields. Each assumption is checked, or listed as not seen.
 """

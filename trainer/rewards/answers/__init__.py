@@ -1,4 +1,8 @@
-"""Checks whether an answer is correct."""
+"""Checks whether an answer is correct.
+
+Answers are checked in separate processes, with limits on memory and processor time. Unlike wall time, processor time
+gives the same verdicts on a busy machine.
+"""
 
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,6 +1,9 @@
 """Decides whether a trial fits into the memory of a GPU or of a host, and words the advice if it does not.
 
 Dry runs, the checks before a start and out-of-memory errors all get their advice here.
+
+The engine and the forecast count a pass with the same function, `prompt_sharing.count_stored_tokens`. A model's sizes
+come only from its config.
 """
 
 import math
