@@ -162,9 +162,9 @@ def draw_paper_figure_1(runs: Runs, x: XAxis) -> Drawing:
     notes += describe_clipped_intervals(final["low"], final["high"])
     num_sets = len(find_benchmark_metrics(runs))
     if num_sets and is_mean_of_sets(runs):
-        notes.append(f"Accuracy is the mean over {num_sets} held-out sets, as in the paper")
+        notes.append(f"Accuracy is the mean over {num_sets} benchmarks, as in the paper")
     elif num_sets:
-        notes.append(f"Accuracy pools the problems of {num_sets} held-out sets, whereas the paper averages over sets")
+        notes.append(f"Accuracy pools the problems of {num_sets} benchmarks, whereas the paper averages over them")
     notes.append(
         f"Paper: table 1 of {ARXIV}, average@16, one run a method, {SHORT_MODEL_NAMES[LLAMA]} and "
         f"{SHORT_MODEL_NAMES[QWEN]}"

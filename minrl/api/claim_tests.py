@@ -115,7 +115,7 @@ def claim_results(
         confirm: The ids of the only claims to test, without correction for others. This is valid only if you chose them
             before training.
         unpaired: Whether to use Welch's test instead of pairing the runs.
-        evaluation: The named evaluation in which to test. Defaults to that of the claims file, or the planned one.
+        evaluation: The added benchmark on which to test. Defaults to that of the claims file, or the planned one.
 
     Returns:
         A verdict on each claim.

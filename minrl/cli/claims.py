@@ -45,7 +45,7 @@ class ClaimOptions:
     ] = None
     evaluation: Annotated[
         str | None,
-        typer.Option(metavar="NAME", help="Test in this named evaluation; default: the planned one."),
+        typer.Option(metavar="NAME", help="Test on this added benchmark; default: the planned one."),
     ] = None
     about: Annotated[
         str | None,

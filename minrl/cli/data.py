@@ -93,7 +93,7 @@ def prepare_command(
 
     Leaves out rows without a question or a checkable answer, repeated questions,
     questions with two answers, questions of the --exclude sets, and prompts that
-    are too long. manifest.json counts them. Prepare held-out sets first.
+    are too long. manifest.json counts them. Prepare benchmarks first.
     """
     from minrl.api.datasets import prepare_named_data
     from minrl.sweeps.planning.data import DataOptions

@@ -30,7 +30,7 @@ def reevaluate_command(
     tracking_uri: TrackingUri = None,
     offline: Offline = False,
 ) -> None:
-    """Add a named evaluation to the finished trials of a sweep.
+    """Add a benchmark to the finished trials of a sweep.
 
     [bold]minrl reevaluate demo[/]                               64 responses to every held-out problem
     [bold]minrl reevaluate my_ablation --k 16 --problems 500[/]

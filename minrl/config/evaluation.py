@@ -32,7 +32,7 @@ class EvaluationConfig:
     tuning: bool = False
     """Evaluate on a part of the training problems, which is then not trained on. `minrl tune` sets it."""
     mean_of_sets: bool = False
-    """In the overall accuracy, such as `val/all`, each held-out set has the same weight. Otherwise each problem has."""
+    """In the overall accuracy, such as `val/all`, each benchmark has the same weight. Otherwise each problem has."""
     max_response_length: int | None = None
     """Cut responses off after this many tokens, at most `rollout.max_response_length`; null for that limit."""
     max_turns: int | None = None

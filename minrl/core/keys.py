@@ -24,7 +24,7 @@ SECTIONS = {
     "final": "Held-out problems after training, with more responses than in `val`: `evaluation.final_k`.",
     "averaged": "The same evaluation of the averaged weights (`evaluation.average_power`), with the same names.",
     "base_final": "The same evaluation of the base model, with the same names. Each trial logs it at its last step.",
-    "evaluations": "`evaluations/<name>/` comes before the metrics of these three sections in a named evaluation.",
+    "evaluations": "`evaluations/<name>/` comes before the metrics of these three sections for an added benchmark.",
     "batch": "What the step trains on. Metrics of a custom advantage function are here, too.",
     "trained": "Samples that were trained on. Variants select different samples: compare them by `rollout/entropy`.",
     "actor": "The policy's updates in this step. Metrics of a custom loss are here, too.",
@@ -210,7 +210,7 @@ FINAL = {  # final/<set>/<name>
     GREEDY_SCORE: "Mean score of the greedy responses, for tasks that return scores.",
     CUT_OFF: "Share of the sampled responses that were cut off at the length limit, for the set `all`.",
     PROBLEMS: "Number of problems, for the set `all`.",
-    LEFT_OUT: "Questions that a named evaluation leaves out, because a trial trains on them. For the set `all`.",
+    LEFT_OUT: "Questions that an added benchmark leaves out, because a trial trains on them. For the set `all`.",
 }
 AVERAGE_POWER = "averaged/all/power"
 """The `evaluation.average_power` with which the weights were averaged."""

@@ -106,7 +106,7 @@ class Problem(PickledByPosition):
         id: The problem's identifier.
         prompt: The question. In a chat, it is the user's last message.
         answer: The reference answer.
-        split_set: The held-out set that the problem belongs to, such as "math500".
+        split_set: The benchmark that the problem belongs to, such as "math500".
         difficulty: Its difficulty in that set, as free text. Reports are grouped by it.
         system: The system message, if there is one.
         chat: True applies the model's chat template, and rejects models without one. False gives the model plain text

@@ -33,7 +33,7 @@ class PlanChoices:
         accept_edits: The files whose edits change no result, as the user says.
         keep_code: See `find_kept_code`.
         allow_code: The files that may run although another account has submitted them.
-        added_evaluations: The settings of named evaluations that the sweep gets, besides those of its file.
+        added_evaluations: The settings of evaluations that the sweep gets, besides those of its file.
         only_evaluates: Whether this command leaves the trials alone that still have to train.
         reuse: Archives whose finished trials are not trained again.
         looks: The numbers of seeds at which an interim analysis decides whether the sweep continues.

@@ -65,7 +65,7 @@ class EvaluationEdit:
         gone = [path for path in data_paths(self.planned.task, "eval").values() if not path.exists()]
         if gone and HELDOUT_SETS in self.keys:
             raise ConfigError(
-                f"{gone[0]} is gone, but the trials began with this held-out set, which decides their training rows: "
+                f"{gone[0]} is gone, but the trials began with this benchmark, which decides their training rows: "
                 "restore it to evaluate without training, or add --retrain"
             )
         settings = self._list_settings()
@@ -75,7 +75,7 @@ class EvaluationEdit:
         notes = [f"the edit of {', '.join(sorted(self.keys))} is the evaluation {name}; the planned one stays"]
         if HELDOUT_SETS in self.keys and (difference := self._describe_training_difference()):
             notes.append(
-                f"warning: held-out sets also decide the training rows, and {difference}. All trials keep the rows "
+                f"warning: benchmarks also decide the training rows, and {difference}. All trials keep the rows "
                 "of the planned sets, also new seeds. Add --retrain to train as the file now says"
             )
         return replace(self.spec, evaluations={**self.spec.evaluations, name: settings}, edit_notes=tuple(notes))

@@ -157,7 +157,7 @@ def keep_only_heldout_sets(task: TaskConfig, data: Sequence[str]) -> TaskConfig:
     if not heldout_paths and task.params.get("train"):
         return task
     if not heldout_paths:
-        raise ConfigError("no held-out set is named: add --data FOLDER, made with `minrl data prepare`")
+        raise ConfigError("no benchmark is named: add --data FOLDER, made with `minrl data prepare`")
     params = {**task.params, "train": heldout_paths[0], "eval": heldout}
     if sets and isinstance(params.get("columns"), Mapping):  # --data replaces the sets that these settings name
         task_sets = {path.resolve(): name for name, path in data_paths(task, "eval").items()}
@@ -176,4 +176,4 @@ def _check_data_option_conflicts(overrides: Sequence[str]) -> None:
         if key in ("task", "task.name") and not override.endswith("=math"):
             raise ConfigError(f"--data holds problems of the task math: leave out {override}, or --data")
         if key.startswith(("task.params.eval", "task.params.train")):
-            raise ConfigError(f"--data names the held-out sets: leave out {override}, or --data")
+            raise ConfigError(f"--data names the benchmarks: leave out {override}, or --data")

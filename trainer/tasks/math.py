@@ -101,7 +101,7 @@ class MathTask:
     ) -> None:
         """`train` is one dataset: a folder of `minrl data prepare`, or a data file, which is cleaned like one.
 
-        - `eval`: held-out sets by name, or a list of folders, whose names are then used. Without it, a part of `train`
+        - `eval`: benchmarks by name, or a list of folders, whose names are then used. Without it, a part of `train`
           is held out.
         - `instruction`: appended to each question. It replaces a known request for an answer format.
         - `chat`: whether prompts are messages for the model's chat template, or plain text to continue. With None,
@@ -116,7 +116,7 @@ class MathTask:
         - `question_file`: a file with the template for `question`
         - `columns`: other such settings for single sets, by their names
         - `solution`: the column or template of the training file with the responses for `model.sft`
-        - `group_by`: a column whose values divide the held-out sets
+        - `group_by`: a column whose values divide the benchmarks
 
         Raises `ConfigError` for unusable data.
         """
@@ -169,7 +169,7 @@ class MathTask:
             causes = "; ".join(note.removeprefix(f"{self._train}: ") for note in self._notes)
             causes = causes or "all rows have the same question, which is held out"
             if self._rows(self._train):
-                causes += ". To train on few problems, give a held-out set with other questions"
+                causes += ". To train on few problems, give a benchmark with other questions"
             raise ConfigError(f"no training problem remains in {self._train}: {causes}")
         return self._training
 
@@ -232,7 +232,7 @@ class MathTask:
         return lines + ([] if self._group_by else suggest_grouping(self._find_heldout_readers())), warnings
 
     def heldout(self) -> Sequence[Problem]:
-        """All held-out sets, mixed, so that the first problems include some of each. The difficulty names the set.
+        """All benchmarks, mixed, so that the first problems include some of each. The difficulty names the set.
 
         Raises `ConfigError` if two sets get the same difficulty, as ``b_c`` in the set ``a`` and ``c`` in the set
         ``a_b`` do.
@@ -345,7 +345,7 @@ class MathTask:
 
         self._training_source = None if train is None else open_source(TRAIN_SET_NAME, "train", train)
         self._eval = {name: open_source(name, f"eval {name}", path) for name, path in sets.items()}
-        # An evaluation names a held-out set as the training set, too, which the training set's columns may not fit.
+        # An evaluation names a benchmark as the training set, too, which the training set's columns may not fit.
         heldout_paths = {source.path for source in self._eval.values()}
         self._sources = [
             source for source in sources.values() if source.path not in heldout_paths or source in self._eval.values()
@@ -425,7 +425,7 @@ class MathTask:
 
     @cached_property
     def _held_back(self) -> Sequence[Problem]:
-        """A tenth of the training set, at most 500 problems, for evaluation if there is no held-out set."""
+        """A tenth of the training set, at most 500 problems, for evaluation if there is no benchmark."""
         problems = self._problems(self._train, None)
         candidates = list({problem.asked: problem for problem in problems}.values()) if self.keeps_rows else problems
         heldout_prompts = {problem.asked for problem in select_default_heldout(candidates)}
@@ -486,7 +486,7 @@ class MathTask:
         return dict.fromkeys(ids, CopyKind.wrapped)
 
     def _find_copies_of_sets(self) -> dict[str, CopyKind]:
-        """Raises `ConfigError` for an exact copy in a prepared set, which was then prepared for other held-out sets."""
+        """Raises `ConfigError` for an exact copy in a prepared set, which was then prepared for other benchmarks."""
         train = self._train
         manifest = (read_manifest(train.path) or {}) if train.is_prepared else {}
         is_checked = manifest.get("set") in PUBLISHED_DATASETS and manifest.get("copy_rule") == COPY_RULE

@@ -52,7 +52,7 @@ def compute_benchmark_scores(comparisons: Comparisons) -> pd.DataFrame:
     Raises `ConfigError` without several benchmarks.
     """
     if not comparisons.benchmarks:
-        raise ConfigError("these runs have fewer than two benchmarks or held-out sets")
+        raise ConfigError("these runs have fewer than two benchmarks")
     table = compute_final_scores(comparisons.runs, comparisons.histories)
     is_benchmark = table["set"].isin([*comparisons.benchmarks, choose_mean_heading(comparisons.benchmarks)])
     return table[is_benchmark & ((table["point"] != "") | (not has_untrained(comparisons.runs)))].reset_index(drop=True)

@@ -38,7 +38,7 @@ export function show(place) {
       nextStep(result),
       lines(result.parts),
       others.length ? [h("h3", {}, "By benchmark or metric"), h("div", { class: "pictures" }, others.map((each) => picture(each, rows, false)))] : "",
-      sets ? [h("h3", {}, "By held-out set"), table(sets.head, sets.rows, sets.head.map((_, at) => at).slice(1)), h("p", { class: "key faint" }, sets.note)] : "",
+      sets ? [h("h3", {}, "By benchmark"), table(sets.head, sets.rows, sets.head.map((_, at) => at).slice(1)), h("p", { class: "key faint" }, sets.note)] : "",
       further.length ? [h("h3", {}, "Further metrics"), ...further] : "",
     );
     await drawCurves();
