@@ -18,6 +18,7 @@ from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.files import write_checksummed_json
 from minrl.records.directory import MIRROR_FILE, TrialRecord
+from minrl.records.plan import EMPTY_PLAN
 from minrl.records.reevaluation import read_all_metric_lines
 from minrl.records.tracking.contents import (
     final_state_tags,
@@ -41,7 +42,7 @@ def fill_mlflow_store(runs_dir: Path, sweep: str) -> None:
     """Adds all trials of the sweep to the store of `runs_dir`."""
     uri, rows = default_tracking_uri(runs_dir), read_ledger(runs_dir / sweep)
     prepare_mlflow_store(uri)
-    parent = ensure_sweep_run(uri, sweep, read_plan(runs_dir / sweep) or {})
+    parent = ensure_sweep_run(uri, sweep, read_plan(runs_dir / sweep) or EMPTY_PLAN)
     first, *others = (TrialRecord(row.path) for row in rows)
     sync_sweep_to_mlflow(MlflowTarget(uri, parent), sweep, [first])
     with contextlib.closing(sqlite3.connect(runs_dir / "mlflow.db")) as database, database:

@@ -16,7 +16,6 @@ from minrl.core.seeds import parse_seeds
 
 log = logging.getLogger(__name__)
 
-CONFIRMS_KEY = "confirms"  # the key in a sweep's plan: the statement of each claim, by its id as text
 _SUFFIX = re.compile(r"_confirm_\d+-\d+$")
 
 
@@ -48,7 +47,7 @@ def build_claim_declaration(catalogue: ClaimCatalogue, ids: Collection[int]) -> 
 
 def get_declared_claims(plan: Mapping[str, Any] | None) -> Mapping[str, str]:
     """The `build_claim_declaration` in a plan; empty if the sweep is no confirmation."""
-    return dict((plan or {}).get(CONFIRMS_KEY) or {})
+    return dict((plan or {}).get("confirms") or {})
 
 
 def find_preregistered_claims(

@@ -35,7 +35,6 @@ warnings.filterwarnings("ignore", "DataFrame is highly fragmented", pd.errors.Pe
 
 ALL_KEYS = ("*",)
 IMPORTED = "imported"  # marks the plan of runs that another tool logged, and names their folder in the runs folder
-STOP_REASON = "stop_reason"  # in a trial of `Runs.plan` that the user has stopped
 UNTRAINED_SUFFIX = (
     "@0"  # suffix of run ids that stand for the untrained model: in minrl's runs, "abc@0" is step 0 of run "abc"
 )
@@ -252,7 +251,7 @@ class Runs:
             return self.known_missing
         planned = (self.plan or {}).get("trials", ())
         started = set(self.runs["trial_id"].dropna().tolist()) if planned else set()
-        return tuple(trial for trial in planned if trial["trial_id"] not in started and STOP_REASON not in trial)
+        return tuple(trial for trial in planned if trial["trial_id"] not in started and "stop_reason" not in trial)
 
     @cached_property
     def last_steps(self) -> npt.NDArray[np.float64]:

@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.runs import STOP_REASON, Runs
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_grid_cell
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.values import join_truncated
@@ -115,7 +115,7 @@ def _build_planned_row(entry: Mapping[str, Any], row: Mapping[str, Any] | None) 
     }
     if row is None:
         row = {"state": RunState.missing, "step": 0, "last_point": pd.NaT, "reason": pd.NA}
-    if STOP_REASON in entry and row["state"] in (RunState.missing, RunState.interrupted, RunState.failed):
-        row = {**row, "state": RunState.stopped, "reason": entry[STOP_REASON] or pd.NA}
+    if "stop_reason" in entry and row["state"] in (RunState.missing, RunState.interrupted, RunState.failed):
+        row = {**row, "state": RunState.stopped, "reason": entry["stop_reason"] or pd.NA}
     progress = {name: row[name] for name in ("step", "last_point", "reason")}
     return {**trial, **progress, "standing": RunState(row["state"])}

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from minrl.analysis.runs import ALL_KEYS, STOP_REASON, Runs
+from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.assembly import assemble_runs
 from minrl.analysis.runs.pool import gather_metrics
 from minrl.analysis.runs.stores import StoredRun
@@ -28,11 +28,11 @@ _WAITS_AT_STEP = "waits to continue from step "
 
 
 def add_stop_requests(plan: Mapping[str, Any], sweep_dir: Path) -> dict[str, Any]:
-    """The plan, with a `STOP_REASON` for each trial that the user has stopped."""
+    """The plan, with a ``stop_reason`` for each trial that the user has stopped."""
     trials = []
     for trial in plan["trials"]:
         reason = read_stop_request(sweep_dir / trial["directory"])
-        trials.append(trial if reason is None else {**trial, STOP_REASON: reason})
+        trials.append(trial if reason is None else {**trial, "stop_reason": reason})
     return {**plan, "trials": trials}
 
 

@@ -41,7 +41,7 @@ from minrl.config.stored_settings import upgrade_settings
 from minrl.core import keys
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json
-from minrl.records.looks import EARLIER_LOOKS_KEY, Plan, list_trial_ids
+from minrl.records.looks import list_trial_ids
 from minrl.records.plan import list_submission_files
 from minrl.records.upgrade import (
     REEVALUATED,
@@ -61,7 +61,7 @@ class StoredSweep(NamedTuple):
     table: pd.DataFrame
     history: MetricHistory
     axes: tuple[str, ...]
-    plan: Plan | None = None
+    plan: Mapping[str, Any] | None = None
     folder: Path | None = None
 
 
@@ -157,7 +157,7 @@ def _list_reevaluation_settings(text: str) -> tuple[str, ...]:
         return (f"unknown={text}",)
 
 
-def _complete_draft(plan: Plan) -> Plan:
+def _complete_draft(plan: Mapping[str, Any]) -> Mapping[str, Any]:
     """The open questions of an imported study once had only their text and their variants."""
     imported = plan.get(IMPORTED) or {}
     if "draft" not in imported:
@@ -166,29 +166,25 @@ def _complete_draft(plan: Plan) -> Plan:
     return {**plan, IMPORTED: {**imported, "draft": {**imported["draft"], "doubts": doubts}}}
 
 
-def _add_unrecorded_looks(plan: Plan, sweep_dir: Path, table: pd.DataFrame) -> Plan:
+def _add_unrecorded_looks(plan: Mapping[str, Any], sweep_dir: Path, table: pd.DataFrame) -> Mapping[str, Any]:
     """Submissions up to 0.8 have not recorded their looks. Each has the trials that began before the next added any."""
     submitted = []
     for file in list_submission_files(sweep_dir):
         with suppress(DamagedError, OSError):  # `minrl doctor` reports this
             submitted.append(_read_submitted_plan(file))
-            if EARLIER_LOOKS_KEY in submitted[-1]:
+            if "earlier_looks" in submitted[-1]:
                 break
     looks = []
     for earlier, later in pairwise(submitted):
-        if (
-            EARLIER_LOOKS_KEY not in later
-            and not later.get("looks")
-            and list_trial_ids(later) - list_trial_ids(earlier)
-        ):
+        if "earlier_looks" not in later and not later.get("looks") and list_trial_ids(later) - list_trial_ids(earlier):
             has_begun = table["started"] < pd.Timestamp(later["submitted_at"], unit="s", tz="UTC")
             looks.append(sorted(list_trial_ids(earlier).intersection(table.loc[has_begun, "trial_id"])))
-    return {**plan, EARLIER_LOOKS_KEY: [*looks, *plan.get(EARLIER_LOOKS_KEY, ())]} if any(looks) else plan
+    return {**plan, "earlier_looks": [*looks, *plan.get("earlier_looks", ())]} if any(looks) else plan
 
 
 @lru_cache(maxsize=64)  # a submission never changes, and a dashboard reads its sweep every second
-def _read_submitted_plan(file: Path) -> Plan:
-    plan: Plan = read_checksummed_json(file).get("plan", {})
+def _read_submitted_plan(file: Path) -> Mapping[str, Any]:
+    plan: Mapping[str, Any] = read_checksummed_json(file).get("plan", {})
     return plan
 
 

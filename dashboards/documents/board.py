@@ -19,6 +19,7 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.run_score import Measure
 from minrl.dashboards.documents.session import DashboardSession
+from minrl.records.plan import EMPTY_PLAN
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, list_sweep_names, read_ledger
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.progress.history import format_utc_time
@@ -147,7 +148,7 @@ def _nan_to_none(value: Any) -> Any:
 def _read_submission_time(session: DashboardSession, name: str) -> float:
     """Seconds since the epoch; 0 if the plan cannot be read."""
     try:
-        return float((read_plan(session.runs_dir / name) or {}).get("submitted_at", 0))
+        return float((read_plan(session.runs_dir / name) or EMPTY_PLAN).get("submitted_at", 0))
     except DamagedError:
         return 0.0
 

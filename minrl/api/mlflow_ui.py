@@ -17,7 +17,7 @@ from minrl.core.terminal import open_console
 from minrl.dashboards.mlflow_app import make_mlflow_app
 from minrl.dashboards.mlflow_start import START_PATH, add_start_page
 from minrl.dashboards.serving import listen_on_free_port, serve_with_token
-from minrl.records.plan import read_intact_plan, read_sweep_id
+from minrl.records.plan import EMPTY_PLAN, read_intact_plan, read_sweep_id
 from minrl.records.tracking.parent import update_moved_run_pages
 from minrl.records.tracking.store import explain_store_errors, prepare_mlflow_store, store_error_types
 from minrl.records.tracking.view import RUNS_PER_PAGE, SweepPage, list_planned_cells, prepare_sweep_page
@@ -142,7 +142,7 @@ def _resolve_source(source: str | None, runs_dir: Path) -> tuple[Path | None, st
 def _read_sweep_page(uri: str, sweep: str | None, runs_dir: Path) -> SweepPage:
     if sweep is None:
         return prepare_sweep_page(uri, None)
-    cells = list_planned_cells(read_intact_plan(runs_dir / sweep) or {})
+    cells = list_planned_cells(read_intact_plan(runs_dir / sweep) or EMPTY_PLAN)
     return prepare_sweep_page(uri, sweep, read_sweep_id(runs_dir / sweep), cells)
 
 

@@ -10,7 +10,7 @@ from minrl.config.compose import flatten_override, override_key
 from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
-from minrl.records.plan import SUBMISSION_KEY, read_plan
+from minrl.records.plan import EMPTY_PLAN, read_plan
 from minrl.sweeps.file.overrides import format_override
 from minrl.sweeps.file.spec import list_built_in_sweeps, parse_evaluation_name
 from minrl.sweeps.planning.evaluation_edits import name_evaluation
@@ -82,8 +82,8 @@ def add_evaluation(request: SweepRequest, name: str, settings: Sequence[str]) ->
 
 def _build_unchanged_submission(request: SweepRequest, sweep_dir: Path) -> Submission:
     """The last submission again. Sweeps from before 0.7 have none, so their file must still give the same trials."""
-    plan = read_plan(sweep_dir) or {}
-    if SUBMISSION_KEY in plan:
+    plan = read_plan(sweep_dir) or EMPTY_PLAN
+    if "submission" in plan:
         return request.build_resumption(sweep_dir.parent).with_choices(only_evaluates=True)
     file = Path(plan.get("file", f"{sweep_dir.name}.yaml")).name  # a plan must not choose a file in another folder
     if Path(file).is_file() or file in list_built_in_sweeps():

@@ -15,6 +15,7 @@ from minrl.core.file_sizes import measure_size
 from minrl.core.installation import require_full_install
 from minrl.core.terminal import open_console
 from minrl.core.text_table import Cell, StyledText, TextTable
+from minrl.records.plan import EMPTY_PLAN
 from minrl.sweeps.planning.ledger import (
     TrialRow,
     list_sweep_names,
@@ -171,7 +172,7 @@ def print_sweep_history(runs_dir: Path, console: Console) -> None:
 
 def print_sweep_status(sweep_dir: Path, trials: bool, console: Console) -> None:
     """Prints a table of variants and seeds, or one line per trial with `trials`, and further details below."""
-    rows, plan = correct_killed_trials(read_ledger(sweep_dir)), read_plan(sweep_dir) or {}
+    rows, plan = correct_killed_trials(read_ledger(sweep_dir)), read_plan(sweep_dir) or EMPTY_PLAN
     print_trial_rows(sweep_dir.name, plan.get("of", ""), rows, trials, console)
     for line in (describe_disk_use(sweep_dir, rows), *describe_submissions(sweep_dir, limit=None if trials else 1)):
         console.print(line, style="dim", soft_wrap=True)

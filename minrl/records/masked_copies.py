@@ -19,7 +19,6 @@ from minrl.records.directory import (
     TrialRecord,
     parse_config_yaml,
 )
-from minrl.records.plan import MASK_KEY_ENTRY
 
 _SETTING_KEYS = (PROGRAM_KEY, CHANGES_KEY, OVERRIDES_KEY)  # the entries of environment.json that can have secrets
 
@@ -56,7 +55,7 @@ def mask_environment(environment: Mapping[str, Any]) -> dict[str, Any]:
 
 def mask_plan(plan: Mapping[str, Any]) -> dict[str, Any]:
     """The plan without secrets, and without hashes and names that were made from them."""
-    public = {key: value for key, value in plan.items() if key not in (CHECKSUM_KEY, MASK_KEY_ENTRY)}
+    public = {key: value for key, value in plan.items() if key not in (CHECKSUM_KEY, "private_key")}
     masked = mask_secrets(public)
     if masked == public:
         return masked

@@ -10,10 +10,8 @@ from typing import Any, NamedTuple
 
 from minrl.core.file_versions import remove_version_detail
 from minrl.records.origin import ABSENT, UNKNOWN_VERSION, History, Origin
+from minrl.records.plan import StoredAcceptedEdit, StoredOpenEdit, StoredStaleCache
 
-ACCEPTED_EDITS_KEY = "accepted_edits"  # in plan.json
-OPEN_EDITS_KEY = "open_edits"
-STALE_CACHES_KEY = "stale_caches"
 GPU_TYPE = "the type of GPU"  # a name in `Origin.setup`
 
 WrittenVersions = Mapping[str, Collection[str]]  # the versions in which trials have left each of their outputs
@@ -31,6 +29,14 @@ class AcceptedEdit(NamedTuple):
     trials: tuple[str, ...] = ()
     kept: tuple[str, ...] = ()
 
+    def to_stored(self) -> StoredAcceptedEdit:
+        return {
+            "name": self.name,
+            "versions": list(self.versions),
+            "trials": list(self.trials),
+            "kept": list(self.kept),
+        }
+
 
 class OpenEdit(NamedTuple):
     """The version that a file had at the last submission, and the ids of the kept trials that have read another."""
@@ -38,6 +44,9 @@ class OpenEdit(NamedTuple):
     name: str
     version: str
     trials: tuple[str, ...]
+
+    def to_stored(self) -> StoredOpenEdit:
+        return {"name": self.name, "version": self.version, "trials": list(self.trials)}
 
 
 class StaleCache(NamedTuple):
@@ -48,6 +57,11 @@ class StaleCache(NamedTuple):
     source: str
     used: str
     submitted: str
+
+    def to_stored(self) -> StoredStaleCache:
+        return StoredStaleCache(
+            name=self.name, version=self.version, source=self.source, used=self.used, submitted=self.submitted
+        )
 
 
 class TrialOrigin(NamedTuple):
@@ -69,7 +83,7 @@ class OriginDifferences(NamedTuple):
 
 
 def read_open_edits(plan: Mapping[str, Any] | None) -> list[OpenEdit]:
-    entries = (plan or {}).get(OPEN_EDITS_KEY, ())
+    entries = (plan or {}).get("open_edits", ())
     return [OpenEdit(entry["name"], entry["version"], tuple(entry["trials"])) for entry in entries]
 
 
@@ -85,7 +99,7 @@ def list_outdated_files(trials: Collection[TrialOrigin], edits: Iterable[OpenEdi
 
 
 def read_stale_caches(plan: Mapping[str, Any] | None) -> list[StaleCache]:
-    return [StaleCache(**entry) for entry in (plan or {}).get(STALE_CACHES_KEY, ())]
+    return [StaleCache(**entry) for entry in (plan or {}).get("stale_caches", ())]
 
 
 def select_used_caches(
@@ -108,7 +122,7 @@ def select_used_caches(
 
 
 def read_accepted_edits(plan: Mapping[str, Any] | None) -> list[AcceptedEdit]:
-    entries = (plan or {}).get(ACCEPTED_EDITS_KEY, ())
+    entries = (plan or {}).get("accepted_edits", ())
     return [
         AcceptedEdit(entry["name"], tuple(entry["versions"]), tuple(entry["trials"]), tuple(entry.get("kept", ())))
         for entry in entries

@@ -2,51 +2,177 @@
 
 Each submission contains its plan, and plan.json repeats the newest. Either is enough, so no decision is lost with one
 file. Sweeps from before minrl 0.8 have only plan.json.
+
+To add a field, add it to `Plan` as `NotRequired`, say what its absence means, and write it in `build_plan`.
 """
 
 import hashlib
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, Final, NotRequired, TypedDict, cast
 
 from minrl.core.errors import DamagedError, make_damaged_error
 from minrl.core.files import read_checksummed_json, write_checksummed_json
 
 PLAN_FILE = "plan.json"
 SUBMISSIONS_DIR = "submissions"
-SUBMISSION_KEY = "submission"  # in a plan: the name of its submission
-MASK_KEY_ENTRY = "private_key"  # in a plan with secrets: with it, trials on all machines mask a value alike
 _SUBMISSION_FILES = f"{SUBMISSIONS_DIR}/[0-9][0-9][0-9][0-9]*-{'[0-9a-f]' * 8}.json"
 
 
-def write_plan(sweep_dir: Path, plan: Mapping[str, Any]) -> None:
+class PlanEntry(TypedDict):
+    """One trial of a plan."""
+
+    variant: str
+    seed: int
+    axes: dict[str, Any]  # its values of the sweep's axes, by dotted name
+    trial_id: str
+    directory: str  # the name of its folder
+    steps: int  # its planned length; 0 for a custom trainer
+    evaluations: NotRequired[dict[str, str]]  # the fingerprint of each of its named evaluations
+    evaluate: NotRequired[str | None]  # the hash of a custom trainer's evaluation command
+    stop_reason: NotRequired[str]  # the user has stopped it. Readers add this, so only archives store it
+
+
+class PlanSettings(TypedDict):
+    """The complete settings and the inputs with which the trials were submitted."""
+
+    common: dict[str, Any]  # the configuration of the first trial
+    points: dict[str, dict[str, Any]]  # by grid cell, the sections that differ from `common`
+    inputs: NotRequired[dict[str, dict[str, str]]]  # by folder, hashes of data and code. Absent: see the submission
+    ids: NotRequired[dict[str, str]]  # only earlier releases wrote and read this
+
+
+class Scheduling(TypedDict):
+    """The keys of the sweep file that only say how its trials run."""
+
+    budget_s: float | None
+    grace_s: float | None
+    retries: int
+    priority: list[str]
+    resources: dict[str, float]
+
+
+class StoredTuning(TypedDict):
+    """How tuning chose the settings of the sweep."""
+
+    over: dict[str, list[Any]]  # the values that it tried for each setting
+    seeds: list[int]  # of the tuning trials
+    cost: dict[str, float]  # their number, generated tokens and seconds
+    variants: NotRequired[dict[str, list[str]]]  # the settings of each tuned variant. Absent: all count as tuned
+
+
+class StoredAcceptedEdit(TypedDict):
+    """An `origin_differences.AcceptedEdit`."""
+
+    name: str
+    versions: list[str]
+    trials: list[str]
+    kept: NotRequired[list[str]]  # absent: none
+
+
+class StoredOpenEdit(TypedDict):
+    """An `origin_differences.OpenEdit`."""
+
+    name: str
+    version: str
+    trials: list[str]
+
+
+class StoredStaleCache(TypedDict):
+    """An `origin_differences.StaleCache`."""
+
+    name: str
+    version: str
+    source: str
+    used: str
+    submitted: str
+
+
+class Plan(TypedDict):
+    """The content of plan.json. An absent list, mapping or text is empty, unless its comment says otherwise."""
+
+    # The sweep file, with the changes of the command line
+    name: str
+    file: NotRequired[str]  # its name without folders, or that of a built-in sweep. Absent: unknown
+    about: NotRequired[str]
+    scale: str
+    overrides: list[str]
+    variants: dict[str, list[str]]  # the overrides of each variant
+    axes: dict[str, Any]  # the values of each shared axis; under a variant's name, a mapping with its own axes
+    seeds: list[int]  # of all trials
+    added_seeds: list[int]  # those that the file does not have
+    tuned: NotRequired[StoredTuning]  # absent: it was not tuned
+    scheduling: NotRequired[Scheduling]  # absent: the present sweep file decides
+    tags: NotRequired[dict[str, str]]  # for MLflow
+    upload: NotRequired[list[str]]  # the private files of trials that MLflow gets, too
+
+    # The submission
+    id: NotRequired[str]  # of the sweep. Absent: `get_sweep_id` derives it
+    submission: NotRequired[str]  # its name. Absent: the release recorded no submissions
+    submitted_at: float  # in seconds since the epoch
+    code_hash: str  # the `RESULTS_VERSION` of its release
+    format: NotRequired[int]  # the `RUNS_FORMAT_VERSION` of its release. Absent: the first
+    private_key: NotRequired[str]  # only with secrets: with this key, trials on all machines mask a value alike
+
+    # The trials
+    trials: list[PlanEntry]
+    of: NotRequired[str]  # one line on their models, tasks and held-out problems
+    settings: NotRequired[PlanSettings]  # absent: only the trials' folders have them
+    evaluations: NotRequired[dict[str, dict[str, Any]]]  # the named evaluations
+    retrainings: NotRequired[list[dict[str, str]]]  # for each, oldest first, the new id of each former trial
+
+    # What verdicts must take into account
+    accepted_edits: NotRequired[list[StoredAcceptedEdit]]  # versions of files that give the same results
+    open_edits: NotRequired[list[StoredOpenEdit]]  # edits that kept trials have not seen
+    stale_caches: NotRequired[list[StoredStaleCache]]  # outputs that were written before an edit of their source
+    confirms: NotRequired[dict[str, str]]  # the statement of each claim that the sweep is to confirm, by its id
+    looks: NotRequired[list[int]]  # the numbers of seeds at which `--until-decided` tests
+    # For each time that trials were added, the ids of those that had finished since the time before.
+    # Absent: readers find them out from the submissions.
+    earlier_looks: NotRequired[list[list[str]]]
+
+
+# Stands in where a sweep has no plan yet. Never change it.
+EMPTY_PLAN: Final[Plan] = {
+    "name": "",
+    "scale": "",
+    "overrides": [],
+    "variants": {},
+    "axes": {},
+    "seeds": [],
+    "added_seeds": [],
+    "submitted_at": 0.0,
+    "code_hash": "",
+    "trials": [],
+}
+
+
+def write_plan(sweep_dir: Path, plan: Plan) -> None:
     write_checksummed_json(sweep_dir / PLAN_FILE, plan)
 
 
-def read_plan(sweep_dir: Path) -> dict[str, Any] | None:
+def read_plan(sweep_dir: Path) -> Plan | None:
     """The plan of the newest submission, or None if there was none. Raises `DamagedError` if no file has it intact."""
     submissions = list_submission_files(sweep_dir)
     try:
-        plan = read_checksummed_json(sweep_dir / PLAN_FILE)
+        plan = cast(Plan, read_checksummed_json(sweep_dir / PLAN_FILE))
     except FileNotFoundError:
         return _read_submitted_plan(submissions[-1]) if submissions else None
     except DamagedError:
         if not submissions:
             raise
         return _read_submitted_plan(submissions[-1])
-    if submissions and parse_submission_number(submissions[-1].name) > parse_submission_number(
-        plan.get(SUBMISSION_KEY)
-    ):
+    if submissions and parse_submission_number(submissions[-1].name) > parse_submission_number(plan.get("submission")):
         return _read_submitted_plan(submissions[-1])
     return plan
 
 
-def _read_submitted_plan(submission_file: Path) -> dict[str, Any]:
+def _read_submitted_plan(submission_file: Path) -> Plan:
     plan = read_checksummed_json(submission_file).get("plan")
     if not isinstance(plan, dict):
         raise make_damaged_error(submission_file, "it has no plan")
-    return plan
+    return cast(Plan, plan)
 
 
 def list_submission_files(sweep_dir: Path) -> list[Path]:
@@ -86,11 +212,11 @@ def read_sweep_id(sweep_dir: Path) -> str | None:
 
 def is_trial_retired(sweep_dir: Path, trial_id: str) -> bool:
     """Whether the folder has an intact plan, and that plan does not list the trial."""
-    plan = read_intact_plan(sweep_dir) or {}
-    return "trials" in plan and all(entry["trial_id"] != trial_id for entry in plan["trials"])
+    plan = read_intact_plan(sweep_dir)
+    return plan is not None and all(entry["trial_id"] != trial_id for entry in plan["trials"])
 
 
-def read_intact_plan(sweep_dir: Path) -> dict[str, Any] | None:
+def read_intact_plan(sweep_dir: Path) -> Plan | None:
     """Like `read_plan`, but None for a damaged plan, too."""
     try:
         return read_plan(sweep_dir) if sweep_dir.is_dir() else None

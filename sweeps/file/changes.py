@@ -1,12 +1,12 @@
 """Applies the scale, seeds, variants and settings of a command line to a sweep. Writes nothing."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
 
 from minrl.config.compose import compose, override_key
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.seeds import parse_seeds
+from minrl.records.plan import Plan
 from minrl.sweeps.file.spec import SweepSpec
 
 MAX_GPU_SEEDS = 3
@@ -59,9 +59,7 @@ class TrialSelection:
 ALL_TRIALS = TrialSelection()
 
 
-def select_in_existing_sweep(
-    spec: SweepSpec, changes: SweepChanges, plan: Mapping[str, Any]
-) -> tuple[SweepSpec, TrialSelection]:
+def select_in_existing_sweep(spec: SweepSpec, changes: SweepChanges, plan: Plan) -> tuple[SweepSpec, TrialSelection]:
     """Applies ``--seeds`` and ``--variants`` to a sweep that has a plan, and leaves out nothing of that plan.
 
     The result lacks the selected seeds that the file does not have: the caller adds them.

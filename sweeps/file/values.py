@@ -8,6 +8,7 @@ from typing import Any
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import parse_scalar
+from minrl.records.plan import StoredTuning
 
 MAX_MAGNITUDE = 1e12
 DEFAULT_RETRIES = 3
@@ -132,10 +133,10 @@ class TuningRecord:
         tuned = list(map(sorted, self.variants.values()))
         return replace(self, variants={label: own for label, own in variants.items() if sorted(own) in tuned})
 
-    def to_dict(self) -> dict[str, Any]:
+    def to_dict(self) -> StoredTuning:
         """Returns the record in the form that the sweep file and plan.json store."""
         over = {key: list(values) for key, values in self.over.items()}
-        record: dict[str, Any] = {"over": over, "seeds": list(self.seeds), "cost": dict(self.cost)}
+        record: StoredTuning = {"over": over, "seeds": list(self.seeds), "cost": dict(self.cost)}
         if self.variants is not None:
             record["variants"] = {label: list(map(str, own)) for label, own in self.variants.items()}
         return record

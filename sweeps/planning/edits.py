@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache, cached_property
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from minrl.config import TrialConfig
 from minrl.core.code_copy import CodeCopy, read_from_copy
@@ -21,9 +21,6 @@ from minrl.core.file_versions import (
 )
 from minrl.records.origin import ABSENT, Origin, read_origin, start_histories
 from minrl.records.origin_differences import (
-    ACCEPTED_EDITS_KEY,
-    OPEN_EDITS_KEY,
-    STALE_CACHES_KEY,
     AcceptedEdit,
     OpenEdit,
     StaleCache,
@@ -35,6 +32,7 @@ from minrl.records.origin_differences import (
     read_accepted_edits,
     select_used_caches,
 )
+from minrl.records.plan import EMPTY_PLAN, Plan
 from minrl.sweeps.planning.code import list_code_files, use_kept_code
 from minrl.sweeps.planning.command_files import list_command_files, list_command_paths
 from minrl.sweeps.planning.history import SweepHistory
@@ -94,14 +92,13 @@ class EditReview:
     open: Sequence[OpenEdit]
     caches: Sequence[StaleCache]
 
-    @property
-    def plan_entry(self) -> dict[str, Any]:
-        edits_by_key: dict[str, Sequence[AcceptedEdit | OpenEdit | StaleCache]] = {
-            ACCEPTED_EDITS_KEY: self.accepted,
-            OPEN_EDITS_KEY: self.open,
-            STALE_CACHES_KEY: self.caches,
-        }
-        return {key: [edit._asdict() for edit in edits] for key, edits in edits_by_key.items() if edits}
+    def add_to_plan(self, plan: Plan) -> None:
+        if self.accepted:
+            plan["accepted_edits"] = [edit.to_stored() for edit in self.accepted]
+        if self.open:
+            plan["open_edits"] = [edit.to_stored() for edit in self.open]
+        if self.caches:
+            plan["stale_caches"] = [cache.to_stored() for cache in self.caches]
 
 
 class ProjectEdits:
@@ -113,7 +110,7 @@ class ProjectEdits:
     def __init__(self, history: SweepHistory, folder: Path, accept: Sequence[str]) -> None:
         self._sweep_dir, self._folder, self._accept = history.sweep_dir, folder, accept
         self._last = next(iter(history.submissions), None)
-        self._planned = {entry["directory"] for entry in (history.plan or {}).get("trials", ())}
+        self._planned = {entry["directory"] for entry in (history.plan or EMPTY_PLAN)["trials"]}
         self._earlier_edits = read_accepted_edits(history.plan)
         self._root: Path | None = None
         self._get_site = cache(SiteFolder)

@@ -17,6 +17,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.file_hashes import hash_json
 from minrl.core.masking import mask_for_name
 from minrl.core.values import pluralize
+from minrl.records.plan import Plan
 from minrl.sweeps.file.overrides import format_override, format_override_value
 from minrl.sweeps.file.spec import MAX_LABEL_LENGTH, SweepSpec
 from minrl.sweeps.planning.evaluations import open_task
@@ -145,7 +146,7 @@ def iter_evaluation_edits(spec: SweepSpec, history: SweepHistory) -> Iterator[Ev
         yield replace(edit, spec=_restore_overrides(spec, earlier, lasting), keys=lasting)
 
 
-def _find_edit(spec: SweepSpec, plan: Mapping[str, Any], groups: Collection[str]) -> EvaluationEdit | None:
+def _find_edit(spec: SweepSpec, plan: Plan, groups: Collection[str]) -> EvaluationEdit | None:
     """The edit as the first variant gets it that does not replace these settings by its own."""
     restored = _restore_overrides(spec, plan["overrides"], groups)
     directories = {entry["variant"]: entry["directory"] for entry in plan["trials"]}

@@ -14,7 +14,7 @@ from minrl.core.keys import EVALUATIONS
 from minrl.core.masking import MASK, is_masked, mask_certain_secrets
 from minrl.core.values import pluralize
 from minrl.records.directory import AVERAGED_POLICY_DIR, RESTORED_FROM_KEY, TrialRecord
-from minrl.records.plan import SUBMISSION_KEY, read_plan
+from minrl.records.plan import EMPTY_PLAN, read_plan
 from minrl.records.reevaluation import list_missing_evaluations, read_average_power, read_named_eval_settings
 from minrl.records.repair import find_record_damage
 from minrl.sweeps.file.spec import SweepSpec
@@ -43,7 +43,7 @@ def read_planned_evaluations(plan: Mapping[str, Any] | None) -> dict[str, NamedE
 
 def build_evaluations_entry(evaluations: Sequence[NamedEvaluation]) -> dict[str, Any]:
     """The entry of plan.json that `read_planned_evaluations` reads."""
-    return {EVALUATIONS: {evaluation.name: evaluation.to_dict() for evaluation in evaluations}} if evaluations else {}
+    return {evaluation.name: evaluation.to_dict() for evaluation in evaluations}
 
 
 def list_evaluated_configs(trial: PlannedTrial) -> list[TrialConfig]:
@@ -87,7 +87,7 @@ def plan_evaluations(
         wanted[name] = replace(same_name or NamedEvaluation(name, (), is_added=True), settings=settings)
     if wanted and spec.program is not None:
         raise ConfigError(f"{spec.name} has a custom trainer: evaluate its models with the key `evaluate`")
-    submission = get_submission_file(sweep_dir, (plan or {}).get(SUBMISSION_KEY, ""))
+    submission = get_submission_file(sweep_dir, (plan or EMPTY_PLAN).get("submission", ""))
     is_own = submission.is_file() and is_own_submission(submission)
     for name, named in wanted.items():
         is_from_user = name in choices.added_evaluations or (named.is_added and is_own)

@@ -10,7 +10,7 @@ from minrl.config import TrialConfig
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.records.hidden_edits import find_hidden_edits
-from minrl.records.plan import read_plan
+from minrl.records.plan import EMPTY_PLAN, Plan, read_plan
 from minrl.sweeps.planning.ledger import list_trial_folders
 from minrl.sweeps.planning.plan_settings import (
     make_cell_key,
@@ -21,20 +21,18 @@ from minrl.sweeps.planning.plan_settings import (
 )
 from minrl.sweeps.planning.submissions import SubmissionRecord, read_submissions
 
-RETRAININGS_KEY = "retrainings"  # in plan.json: for each retraining, oldest first, the new id of each former one
-
 
 @dataclass(frozen=True)
 class SweepHistory:
     """plan: that of the newest submission; None for a new sweep. submissions: newest first."""
 
     sweep_dir: Path
-    plan: Mapping[str, Any] | None
+    plan: Plan | None
     submissions: Sequence[SubmissionRecord] = ()
 
     @property
     def retrainings(self) -> list[Mapping[str, str]]:
-        return list((self.plan or {}).get(RETRAININGS_KEY, ()))
+        return list((self.plan or EMPTY_PLAN).get("retrainings", ()))
 
     @property
     def replaced_ids(self) -> set[str]:
@@ -78,7 +76,7 @@ def read_stored_trials(history: SweepHistory) -> list[StoredTrial]:
     """
     sweep_dir, retrained_ids = history.sweep_dir, history.retrained_ids
     last_submissions = {name: record for record in reversed(history.submissions) for name in record.trials}
-    planned = {entry["directory"] for entry in (history.plan or {}).get("trials", ())}
+    planned = {entry["directory"] for entry in (history.plan or EMPTY_PLAN)["trials"]}
     trials = {folder.name: read_stored_trial(folder) for folder in list_trial_folders(sweep_dir)}
     for plan in filter(None, (history.plan, *(record.plan for record in history.submissions))):
         unread = [
@@ -94,7 +92,7 @@ def read_stored_trials(history: SweepHistory) -> list[StoredTrial]:
         if trial is not None and trial.identity.trial_id not in replaced_ids:
             submission = last_submissions.get(name)
             last_plan = history.plan if name in planned else submission and submission.plan
-            inputs = read_planned_inputs(last_plan or {}, name, submission)
+            inputs = read_planned_inputs(last_plan or EMPTY_PLAN, name, submission)
             if trial.environment and name in first_values:
                 trial = replace(
                     trial, former=find_hidden_edits(first_values[name], _list_values(trial.config.program.values))
@@ -128,7 +126,7 @@ def read_stored_trial(folder: Path) -> StoredTrial | None:
 
 
 def _iter_planned_trials(
-    plan: Mapping[str, Any],
+    plan: Plan,
     entries: Sequence[Mapping[str, Any]],
     sweep_dir: Path,
     submissions: Mapping[str, SubmissionRecord],

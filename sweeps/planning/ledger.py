@@ -36,7 +36,7 @@ from minrl.records.directory import (
 )
 from minrl.records.owner import read_current_phase, resolve_state
 from minrl.records.place import TrialPlace, read_trial_place
-from minrl.records.plan import find_plan_file, list_sweep_folders, read_plan
+from minrl.records.plan import EMPTY_PLAN, find_plan_file, list_sweep_folders, read_plan
 from minrl.records.reevaluation import (
     FINAL_EVAL_FILE,
     list_missing_evaluations,
@@ -308,7 +308,7 @@ def make_following_ledger(sweep_dir: Path) -> Callable[[], list[TrialRow]]:
 
     @lru_cache(1)
     def open_ledger(plan_time_ns: int) -> CachedLedger:
-        return CachedLedger(sweep_dir, (read_plan(sweep_dir) or {}).get("trials", ()))
+        return CachedLedger(sweep_dir, (read_plan(sweep_dir) or EMPTY_PLAN)["trials"])
 
     return lambda: open_ledger(_read_plan_time_ns(sweep_dir))()
 

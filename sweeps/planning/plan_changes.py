@@ -14,6 +14,7 @@ from minrl.core.seeds import format_seed_ranges
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import format_scalar, join_truncated, pluralize
 from minrl.records.directory import TrialRecord
+from minrl.records.plan import EMPTY_PLAN
 from minrl.sweeps.planning.edits import ACCEPT_EDIT, EditReview, list_changed_data
 from minrl.sweeps.planning.history import read_stored_trial
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_trial_rows
@@ -70,7 +71,7 @@ class PlanComparison:
         self._sweep_dir, self._folder = sweep_dir, folder
         self._has_to_run = has_to_run
         self._reused = reused
-        entries = (read_plan(sweep_dir) or {}).get("trials", [])
+        entries = (read_plan(sweep_dir) or EMPTY_PLAN)["trials"]
         self._previous = {row.name: row for row in read_trial_rows(sweep_dir, entries, glance=True)}
         self._labels = {row.label for row in self._previous.values()}
         self._submitted = next((record.trials for record in read_submissions(sweep_dir, limit=1)), {})

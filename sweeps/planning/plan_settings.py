@@ -7,13 +7,12 @@ from typing import Any
 
 from minrl.config import TrialConfig
 from minrl.config.compose import config_from_dict, config_to_dict
+from minrl.records.plan import PlanSettings
 from minrl.sweeps.planning.submissions import SubmissionRecord
 from minrl.sweeps.planning.trials import PlannedTrial
 
-SETTINGS_KEY = "settings"
 
-
-def build_plan_settings(trials: Sequence[PlannedTrial]) -> dict[str, Any]:
+def build_plan_settings(trials: Sequence[PlannedTrial]) -> PlanSettings:
     """One complete configuration, the differing sections of each grid cell, and the inputs of each trial."""
     common = config_to_dict(trials[0].config)
     cells: dict[str, dict[str, Any]] = {}
@@ -28,7 +27,7 @@ def build_plan_settings(trials: Sequence[PlannedTrial]) -> dict[str, Any]:
 
 def read_cell_settings(plan: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
     """The settings of each grid cell's first trial, as they were stored. Empty for a plan without settings."""
-    settings = plan.get(SETTINGS_KEY, {})
+    settings = plan.get("settings", {})
     return {cell: {**settings["common"], **sections} for cell, sections in settings.get("points", {}).items()}
 
 
@@ -48,7 +47,7 @@ def read_planned_inputs(plan: Mapping[str, Any], directory: str, submission: Sub
 
     Without them, `submission` still has those of the data, and of the files that a command names.
     """
-    inputs = plan.get(SETTINGS_KEY, {}).get("inputs", {})
+    inputs = plan.get("settings", {}).get("inputs", {})
     if directory in inputs or submission is None:
         return dict(inputs.get(directory, {}))
     return {**submission.trials[directory].code, **submission.trials[directory].inputs}

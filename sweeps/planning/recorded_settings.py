@@ -8,13 +8,14 @@ import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from minrl.config import TrialConfig
 from minrl.config.compose import check_override_key, compose, override_key
 from minrl.config.reward_choice import has_replaced_rewards
 from minrl.config.schema import default_settings
 from minrl.core.errors import ConfigError
+from minrl.records.plan import Plan
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.history import SweepHistory, read_stored_trial
 from minrl.sweeps.planning.plan_settings import make_cell_key, read_planned_configs, with_seeds
@@ -103,13 +104,13 @@ def _read_recorded_cells(
     return cells
 
 
-def _was_sweep_file_edited(plan: Mapping[str, Any], spec: SweepSpec) -> bool:
+def _was_sweep_file_edited(plan: Plan, spec: SweepSpec) -> bool:
     """Whether the sweep file's settings differ from those of the last submission."""
     current = {"scale": spec.scale, "overrides": spec.overrides, "variants": spec.variants, "axes": spec.axes_to_dict()}
     return any(json.dumps(plan.get(key)) != json.dumps(value) for key, value in current.items())
 
 
-def _compose_planned_file(plan: Mapping[str, Any], spec: SweepSpec) -> dict[str, TrialConfig]:
+def _compose_planned_file(plan: Plan, spec: SweepSpec) -> dict[str, TrialConfig]:
     """The configurations that the file of the last submission would give today, by grid cell."""
     planned_file = replace(
         spec,

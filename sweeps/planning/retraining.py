@@ -5,13 +5,12 @@ retrainings, so a former trial never comes back.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
-from typing import Any
 
 from minrl.core.file_hashes import hash_json
-from minrl.records.plan import get_sweep_id
-from minrl.sweeps.planning.history import RETRAININGS_KEY, StoredTrial, SweepHistory
+from minrl.records.plan import EMPTY_PLAN, Plan, get_sweep_id
+from minrl.sweeps.planning.history import StoredTrial, SweepHistory
 from minrl.sweeps.planning.ledger import TrialRow
 from minrl.sweeps.planning.sameness import read_stored_recipe
 from minrl.sweeps.planning.trials import PlannedTrial, Replacement, with_id
@@ -66,22 +65,22 @@ def replace_trials(
         trial_id = trial.identity.trial_id
         if trial_id in chosen_ids:
             former_ids = sorted({trial_id, *(stored.identity.trial_id for stored in found)})
-            new_id = hash_json([trial_id, trial.identity.sweep, (history.plan or {}).get("id", ""), number])
+            new_id = hash_json([trial_id, trial.identity.sweep, (history.plan or EMPTY_PLAN).get("id", ""), number])
             trial = replace(with_id(trial, new_id), origin=None, replacement=Replacement(number, tuple(former_ids)))
         replaced.append(trial)
     return replaced
 
 
-def build_retrainings_entry(previous: Mapping[str, Any] | None, trials: Collection[PlannedTrial]) -> dict[str, Any]:
+def list_retrainings(previous: Plan | None, trials: Collection[PlannedTrial]) -> list[dict[str, str]]:
     """The retrainings of the `previous` plan with that of `trials`, for the next plan; empty if there are none."""
-    by_number = dict(enumerate(map(dict, (previous or {}).get(RETRAININGS_KEY, ())), start=1))
+    by_number = dict(enumerate(map(dict, (previous or EMPTY_PLAN).get("retrainings", ())), start=1))
     for trial in trials:
         if trial.replacement is not None:
             new_ids = dict.fromkeys(trial.replacement.former_ids, trial.identity.trial_id)
             by_number.setdefault(trial.replacement.number, {}).update(new_ids)
-    return {RETRAININGS_KEY: list(by_number.values())} if by_number else {}
+    return list(by_number.values())
 
 
-def name_last_retraining(plan: Mapping[str, Any]) -> str:
+def name_last_retraining(plan: Plan) -> str:
     """A name that no other retraining has; empty if the sweep had none."""
-    return f"{get_sweep_id(plan)}-{len(plan[RETRAININGS_KEY])}" if plan.get(RETRAININGS_KEY) else ""
+    return f"{get_sweep_id(plan)}-{len(plan['retrainings'])}" if plan.get("retrainings") else ""

@@ -28,8 +28,7 @@ from minrl.core.files import (
 )
 from minrl.core.gitignore import ignore_in_git_if_new
 from minrl.records.copy_rules import OWNER_ONLY, choose_copy_modes, write_copy
-from minrl.records.plan import SUBMISSION_KEY as SUBMISSION_KEY
-from minrl.records.plan import SUBMISSIONS_DIR, find_plan_file, parse_submission_number
+from minrl.records.plan import SUBMISSIONS_DIR, Plan, find_plan_file, parse_submission_number
 from minrl.records.plan import list_submission_files as list_submission_files
 from minrl.records.source import TrialSource
 from minrl.records.upgrade import upgrade_submission
@@ -78,14 +77,14 @@ class SubmissionRecord:
     by_worker: bool
     concurrency: int | None
     changes: str
-    plan: Mapping[str, Any]
+    plan: Plan
     trials: Mapping[str, SubmittedTrial]
     from_runs: Mapping[str, str]
     format: int = RUNS_FORMAT_VERSION
 
     @property
     def name(self) -> str:
-        return str(self.plan[SUBMISSION_KEY])
+        return str(self.plan["submission"])
 
     @property
     def number(self) -> int:

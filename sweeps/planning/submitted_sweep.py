@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from minrl.config.trunks import ForkPlan, list_trunks_recursively
 from minrl.core.code_copy import CodeCopy, differs_from_file, read_from_copy
@@ -14,6 +13,7 @@ from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.keys import EVALUATIONS
 from minrl.core.seeds import parse_seeds
 from minrl.records.directory import TrialIdentity
+from minrl.records.plan import EMPTY_PLAN, Scheduling
 from minrl.sweeps.file.changes import ALL_TRIALS, NO_CHANGES, SweepChanges, TrialSelection, select_variants
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, list_built_in_files, load_spec
 from minrl.sweeps.file.values import parse_tuning_record
@@ -21,7 +21,6 @@ from minrl.sweeps.planning.evaluations import list_evaluated_configs, read_plann
 from minrl.sweeps.planning.kept_code import list_unallowed_files
 from minrl.sweeps.planning.plan_settings import read_planned_configs, read_planned_inputs, with_seeds
 from minrl.sweeps.planning.submissions import (
-    SUBMISSION_KEY,
     SubmissionRecord,
     get_submission_file,
     is_own_submission,
@@ -37,20 +36,33 @@ from minrl.trainer.custom_code.permission import (
     check_task_code_allowed,
 )
 
-SCHEDULING_KEY = "scheduling"  # in plan.json
-_SCHEDULING_FIELDS = ("budget_s", "grace_s", "retries", "priority", "resources")
+
+def describe_scheduling(spec: SweepSpec) -> Scheduling:
+    """`notify` is left out, because it is a secret."""
+    return Scheduling(
+        budget_s=spec.budget_s,
+        grace_s=spec.grace_s,
+        retries=spec.retries,
+        priority=list(spec.priority),
+        resources=dict(spec.resources),
+    )
 
 
-def describe_scheduling(spec: SweepSpec) -> dict[str, Any]:
-    """The keys of the sweep file that only say how its trials run. `notify` is left out, because it is a secret."""
-    values = {name: getattr(spec, name) for name in _SCHEDULING_FIELDS}
-    return values | {"priority": list(spec.priority), "resources": dict(spec.resources)}
+def _with_scheduling(spec: SweepSpec, scheduling: Scheduling) -> SweepSpec:
+    return replace(
+        spec,
+        budget_s=scheduling["budget_s"],
+        grace_s=scheduling["grace_s"],
+        retries=scheduling["retries"],
+        priority=tuple(scheduling["priority"]),
+        resources=scheduling["resources"],
+    )
 
 
 def read_last_submission(sweep_dir: Path) -> SubmissionRecord:
     """Raises `ConfigError` for a sweep of a release that recorded no submissions."""
-    plan = read_plan(sweep_dir) or {}
-    file = get_submission_file(sweep_dir, plan.get(SUBMISSION_KEY, ""))
+    plan = read_plan(sweep_dir) or EMPTY_PLAN
+    file = get_submission_file(sweep_dir, plan.get("submission", ""))
     if not file.is_file():
         raise ConfigError(
             f"{sweep_dir} has no record of its submission: give its file, {plan.get('file', 'NAME.yaml')}"
@@ -105,10 +117,9 @@ def rebuild_submitted_spec(record: SubmissionRecord, runs_dir: Path) -> SweepSpe
         spec = replace(spec, program=replace(program, folder=str(spec.folder), values={}))
     with suppress(ConfigError, OSError):  # the present branch may have another file, or none
         if (present := load_spec(source)).name == spec.name:  # earlier releases did not record the scheduling
-            spec = replace(spec, notify=present.notify, price=present.price, **describe_scheduling(present))
-    scheduling = plan.get(SCHEDULING_KEY, {})
-    spec = replace(spec, **{name: scheduling[name] for name in _SCHEDULING_FIELDS if name in scheduling})
-    return replace(spec, priority=tuple(spec.priority))
+            spec = replace(spec, notify=present.notify, price=present.price)
+            spec = _with_scheduling(spec, describe_scheduling(present))
+    return _with_scheduling(spec, plan["scheduling"]) if "scheduling" in plan else spec
 
 
 def find_submitted_file(record: SubmissionRecord, runs_dir: Path) -> Path:

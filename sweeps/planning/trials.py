@@ -23,10 +23,10 @@ from minrl.config.unused_settings import find_unused_axes, reject_unused_overrid
 from minrl.core.code_copy import CodeCopy, read_from_copy
 from minrl.core.errors import ConfigError, MissingError, did_you_mean
 from minrl.core.files import RUNS_FORMAT_VERSION
-from minrl.core.keys import EVALUATIONS
 from minrl.core.masking import MASK, find_secrets, is_masked, mask_secrets
 from minrl.core.values import format_scalar
 from minrl.records.directory import TrialIdentity
+from minrl.records.plan import EMPTY_PLAN, Plan, PlanEntry
 from minrl.records.plan import PLAN_FILE as PLAN_FILE
 from minrl.records.plan import read_plan as read_plan
 from minrl.records.plan import write_plan as write_plan
@@ -416,9 +416,9 @@ def describe_setup(trials: Sequence[PlannedTrial]) -> str:
 # --- plan.json ------------------------------------------------------------------------------------------------------
 
 
-def build_plan(spec: SweepSpec, trials: Sequence[PlannedTrial], code_hash: str) -> dict[str, Any]:
+def build_plan(spec: SweepSpec, trials: Sequence[PlannedTrial], code_hash: str) -> Plan:
     """The content of plan.json and the sweep's MLflow run: the sweep, its trials, and the version of their results."""
-    return {
+    plan: Plan = {
         "name": spec.name,
         "file": Path(get_sweep_cli_argument(spec)).name,  # without folders, as plans are copied to other machines
         "about": spec.about,
@@ -435,8 +435,10 @@ def build_plan(spec: SweepSpec, trials: Sequence[PlannedTrial], code_hash: str) 
         "code_hash": code_hash,
         "format": RUNS_FORMAT_VERSION,
         "trials": build_plan_entries(trials),
-        **({"tuned": spec.tuned.for_variants(spec.variants).to_dict()} if spec.tuned else {}),
     }
+    if spec.tuned:
+        plan["tuned"] = spec.tuned.for_variants(spec.variants).to_dict()
+    return plan
 
 
 def get_sweep_cli_argument(spec: SweepSpec) -> str:
@@ -445,14 +447,14 @@ def get_sweep_cli_argument(spec: SweepSpec) -> str:
     return file.stem if spec.is_built_in else str(file)
 
 
-def build_plan_entries(trials: Iterable[PlannedTrial]) -> list[dict[str, Any]]:
+def build_plan_entries(trials: Iterable[PlannedTrial]) -> list[PlanEntry]:
     """The plan's entries for these trials."""
     return [_build_plan_entry(trial) for trial in trials]
 
 
-def _build_plan_entry(trial: PlannedTrial) -> dict[str, Any]:
+def _build_plan_entry(trial: PlannedTrial) -> PlanEntry:
     identity = trial.identity
-    entry: dict[str, Any] = {
+    entry: PlanEntry = {
         "variant": identity.variant,
         "seed": identity.seed,
         "axes": dict(identity.axes),
@@ -461,7 +463,7 @@ def _build_plan_entry(trial: PlannedTrial) -> dict[str, Any]:
         "steps": trial.config.trainer.steps,
     }
     if trial.evaluations:
-        entry[EVALUATIONS] = {evaluation.name: evaluation.fingerprint for evaluation in trial.evaluations}
+        entry["evaluations"] = {evaluation.name: evaluation.fingerprint for evaluation in trial.evaluations}
     if trial.config.program.evaluate:
         with read_from_copy(trial.code):
             entry["evaluate"] = external.hash_evaluate_command(trial.config, identity.variant)
@@ -470,5 +472,5 @@ def _build_plan_entry(trial: PlannedTrial) -> dict[str, Any]:
 
 def list_all_seeds(spec: SweepSpec, sweep_dir: Path, added: Sequence[int]) -> tuple[int, ...]:
     """The seeds of the file, those added by earlier submissions, and those added now, each once."""
-    earlier = (read_plan(sweep_dir) or {}).get("added_seeds", [])
+    earlier = (read_plan(sweep_dir) or EMPTY_PLAN).get("added_seeds", [])
     return tuple(dict.fromkeys([*spec.seeds, *earlier, *added]))

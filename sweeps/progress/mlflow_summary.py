@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from minrl.core import keys
 from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.records.directory import TrialIdentity
+from minrl.records.plan import Plan
 from minrl.records.tracking.annotations import compute_checksum, escape_markup, format_code_block
 from minrl.records.tracking.parent import SweepRunSummary
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
@@ -34,7 +35,7 @@ _NUMBER = re.compile(r"[-+\d.%±\N{MULTIPLICATION SIGN}() *eto]*")
 _GAP = "\N{EM SPACE}\N{ZERO WIDTH SPACE}"  # MLflow's tables have no space between columns, and trim their cells
 
 
-def build_mlflow_summary(rows: Sequence[TrialRow], plan: Mapping[str, Any], result: Brief | None) -> SweepRunSummary:
+def build_mlflow_summary(rows: Sequence[TrialRow], plan: Plan, result: Brief | None) -> SweepRunSummary:
     """The results of trials that have ended. result: from `describe_sweep`; None shows only the means."""
     summary = _summarize(rows, plan, result, describe_grid_cells(rows, result))
     # The plans of early releases lack the settings.
@@ -104,7 +105,7 @@ def _list_means(rows: Sequence[TrialRow], means: Brief) -> dict[str, float]:
     }
 
 
-def build_mlflow_placeholder(sweep_dir: Path, plan: Mapping[str, Any]) -> SweepRunSummary:
+def build_mlflow_placeholder(sweep_dir: Path, plan: Plan) -> SweepRunSummary:
     """What the sweep's run shows in place of earlier results, while trials train."""
     description = "\n\n".join(filter(None, [NO_RESULT_TEXT, escape_markup(plan.get("of", ""))]))
     return SweepRunSummary(description, {}, notes=read_notes(sweep_dir), version="no result")

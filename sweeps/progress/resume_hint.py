@@ -8,22 +8,22 @@ from pathlib import Path
 from minrl.core.commands import format_cli_command
 from minrl.core.errors import DamagedError
 from minrl.core.terminal import escape_unprintable
-from minrl.records.plan import read_plan
+from minrl.records.plan import EMPTY_PLAN, read_plan
 from minrl.sweeps.file.spec import list_built_in_sweeps
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_ledger
-from minrl.sweeps.planning.submissions import SUBMISSION_KEY, get_submission_file, read_submission
+from minrl.sweeps.planning.submissions import get_submission_file, read_submission
 from minrl.sweeps.storage.slurm_jobs import list_job_scripts
 
 
 def describe_how_to_resume(sweep_dir: Path, storage: str | None = None, rows: Sequence[TrialRow] = ()) -> list[str]:
     """A line for a sweep without a runner; empty if a trial still runs, or if all that were to run are finished."""
-    plan, rows = read_plan(sweep_dir) or {}, rows or read_ledger(sweep_dir)
+    plan, rows = read_plan(sweep_dir) or EMPTY_PLAN, rows or read_ledger(sweep_dir)
     unfinished = [row for row in rows if row.state not in FINISHED_STATES]
     if "file" not in plan or any(row.state is TrialState.running for row in rows):
         return []
     argument, verb = plan["file"], "sweep"
     with suppress(FileNotFoundError, DamagedError):  # earlier releases recorded no submissions
-        record = read_submission(get_submission_file(sweep_dir, plan.get(SUBMISSION_KEY, "")))
+        record = read_submission(get_submission_file(sweep_dir, plan.get("submission", "")))
         selected = {name for name, trial in record.trials.items() if trial.is_selected}
         unfinished = [row for row in unfinished if row.path.name in selected]
         verb = "work" if record.by_worker else "sweep"

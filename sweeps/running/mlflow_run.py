@@ -1,17 +1,16 @@
 """Opens and finishes a sweep's run in MLflow, in the same way for Ray Tune, workers and `minrl sync`."""
 
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from minrl.core.errors import DamagedError
 from minrl.core.nonfatal import warn_on_error
 from minrl.records.directory import TrialRecord
-from minrl.records.plan import read_intact_plan
+from minrl.records.plan import Plan, read_intact_plan
 from minrl.records.tracking.parent import (
     clear_sweep_results,
     ensure_sweep_run,
@@ -20,7 +19,7 @@ from minrl.records.tracking.parent import (
 )
 from minrl.records.tracking.store import MlflowTarget
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, read_trial_rows
-from minrl.sweeps.planning.submissions import SUBMISSION_KEY, SubmissionRecord, get_submission_file, read_submission
+from minrl.sweeps.planning.submissions import SubmissionRecord, get_submission_file, read_submission
 from minrl.sweeps.progress.conclusion import get_final_mlflow_state
 from minrl.sweeps.progress.mlflow_summary import (
     NO_RESULT_TEXT,
@@ -34,16 +33,16 @@ RESULT_PAGE, REPORT_PAGE = "result.html", "report.html"
 PageWriter = Callable[[Path, Path], None]
 
 
-def open_sweep_run(uri: str, sweep_dir: Path, plan: Mapping[str, Any], will_train: bool = True) -> MlflowTarget:
+def open_sweep_run(uri: str, sweep_dir: Path, plan: Plan, will_train: bool = True) -> MlflowTarget:
     """Creates or updates the sweep's run. Raises `ConfigError` if the store rejects it.
 
     If the plan has trials to train, the run loses its results. Otherwise the caller is about to write them anew.
     will_train: False if the caller only sends results.
     """
     record = None
-    if SUBMISSION_KEY in plan:
+    if "submission" in plan:
         with suppress(FileNotFoundError, DamagedError):  # `minrl doctor` reports it; the run then has no author
-            record = read_submission(get_submission_file(sweep_dir, plan[SUBMISSION_KEY]))
+            record = read_submission(get_submission_file(sweep_dir, plan["submission"]))
     run_id = ensure_sweep_run(uri, sweep_dir.name, plan, None if record is None else record.source)
     with warn_on_error("the summary for MLflow"):
         if will_train and _has_trials_to_train(sweep_dir, plan, record):
@@ -52,7 +51,7 @@ def open_sweep_run(uri: str, sweep_dir: Path, plan: Mapping[str, Any], will_trai
     return MlflowTarget(uri, run_id).with_plan(plan)
 
 
-def _has_trials_to_train(sweep_dir: Path, plan: Mapping[str, Any], record: SubmissionRecord | None) -> bool:
+def _has_trials_to_train(sweep_dir: Path, plan: Plan, record: SubmissionRecord | None) -> bool:
     selected = [entry for entry in plan["trials"] if record is None or record.trials[entry["directory"]].is_selected]
     return any(row.state not in FINISHED_STATES for row in read_trial_rows(sweep_dir, selected))
 
@@ -70,7 +69,7 @@ def send_ended_trials(rows: Sequence[TrialRow], tracking: MlflowTarget | None) -
 
 def finish_mlflow_sweep_run(
     rows: Sequence[TrialRow],
-    plan: Mapping[str, Any],
+    plan: Plan,
     tracking: MlflowTarget | None,
     write_pages: PageWriter | None = None,
     is_interrupted: bool = False,
@@ -97,6 +96,6 @@ def finish_mlflow_sweep_run(
     finish_sweep_run(tracking.uri, tracking.parent_run_id, states, summary)
 
 
-def _has_other_trials_now(sweep_dir: Path, plan: Mapping[str, Any]) -> bool:
+def _has_other_trials_now(sweep_dir: Path, plan: Plan) -> bool:
     newest = read_intact_plan(sweep_dir) or plan
     return json.dumps(newest.get("trials"), sort_keys=True) != json.dumps(plan.get("trials"), sort_keys=True)

@@ -18,7 +18,7 @@ from minrl.core.errors import ConfigError, DamagedError, MachineError
 from minrl.core.slurm import read_current_attempt
 from minrl.core.values import pluralize
 from minrl.records.place import TrialPlace, make_local_place
-from minrl.records.plan import MASK_KEY_ENTRY
+from minrl.records.plan import EMPTY_PLAN
 from minrl.records.tracking.store import (
     MlflowTarget,
     UnreachableStoreError,
@@ -30,7 +30,6 @@ from minrl.sweeps.planning.evaluations import list_evaluated_configs
 from minrl.sweeps.planning.ledger import FINISHED_STATES, CachedLedger, TrialRow, TrialState, read_trial_rows
 from minrl.sweeps.planning.retraining import name_last_retraining
 from minrl.sweeps.planning.submissions import (
-    SUBMISSION_KEY,
     SubmissionRecord,
     get_submission_file,
     is_own_submission,
@@ -124,7 +123,7 @@ class JobQueue:
             if self._plan_version == (stat.st_ino, stat.st_mtime_ns):
                 return False
             self._plan_version = stat.st_ino, stat.st_mtime_ns
-            name = (read_plan(sweep_dir) or {}).get(SUBMISSION_KEY, self.record.name)
+            name = (read_plan(sweep_dir) or EMPTY_PLAN).get("submission", self.record.name)
             if name == self.record.name:
                 return False
             self._shared.refresh()
@@ -236,7 +235,7 @@ class JobQueue:
             code=trial.code,
             evaluations=trial.evaluations,
             submission=self.record.name,
-            mask_key=self.record.plan.get(MASK_KEY_ENTRY),
+            mask_key=self.record.plan.get("private_key"),
             source=replace(self.record.source, inputs=submitted.inputs),
             forks=trial.forks._replace(retraining=name_last_retraining(self.record.plan)),
         )

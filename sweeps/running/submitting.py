@@ -20,8 +20,8 @@ from minrl.core.private_hash import read_mask_key
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
 from minrl.records.copy_rules import choose_copy_modes
-from minrl.records.looks import build_looks_entry
-from minrl.records.plan import MASK_KEY_ENTRY, get_sweep_id
+from minrl.records.looks import list_earlier_looks
+from minrl.records.plan import EMPTY_PLAN, Plan, get_sweep_id
 from minrl.records.repository import read_repository_state
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.records.source import get_user_name
@@ -38,10 +38,9 @@ from minrl.sweeps.planning.plan_changes import (
     describe_mixed_code,
     format_changes,
 )
-from minrl.sweeps.planning.plan_settings import SETTINGS_KEY, build_plan_settings
-from minrl.sweeps.planning.retraining import build_retrainings_entry
+from minrl.sweeps.planning.plan_settings import build_plan_settings
+from minrl.sweeps.planning.retraining import list_retrainings
 from minrl.sweeps.planning.submissions import (
-    SUBMISSION_KEY,
     SubmissionRecord,
     SubmittedTrial,
     hash_code,
@@ -51,7 +50,7 @@ from minrl.sweeps.planning.submissions import (
     store_code,
     write_submission,
 )
-from minrl.sweeps.planning.submitted_sweep import SCHEDULING_KEY, describe_scheduling
+from minrl.sweeps.planning.submitted_sweep import describe_scheduling
 from minrl.sweeps.planning.trials import (
     PLAN_FILE,
     PlannedTrial,
@@ -222,7 +221,7 @@ def build_submission_record(
     spec, sweep_dir, trials = sweep.spec, sweep.sweep_dir, sweep.trials
     numbers = [int(file.name.partition("-")[0]) for file in list_submission_files(sweep_dir)]
     plan = _build_submission_plan(sweep, options, summary.description)
-    plan |= {"id": _find_sweep_id(sweep_dir), SUBMISSION_KEY: f"{max(numbers, default=0) + 1:04d}-{uuid4().hex[:8]}"}
+    plan |= {"id": _find_sweep_id(sweep_dir), "submission": f"{max(numbers, default=0) + 1:04d}-{uuid4().hex[:8]}"}
     gpus = choose_gpu_reservations(trials, options.trains_elsewhere, console)
     inputs_by_cell: dict[str, Mapping[str, str]] = {}
     submitted = {}
@@ -266,33 +265,38 @@ def build_submission_record(
     )
 
 
-def _build_submission_plan(sweep: PlannedSweep, options: RunOptions, description: str) -> dict[str, Any]:
+def _build_submission_plan(sweep: PlannedSweep, options: RunOptions, description: str) -> Plan:
     """The content of plan.json."""
     spec, choices, trials = sweep.spec, sweep.choices, sweep.trials
     previous = read_plan(sweep.sweep_dir)
     if choices.resumes is not None:
-        plan = dict(choices.resumes.plan)
+        plan = choices.resumes.plan.copy()
         if previous is None or previous["trials"] != plan["trials"]:
             raise ConfigError(f"another submission has just changed {spec.name}: run this command again")
         if sweep.evaluations:
-            plan |= {"trials": build_plan_entries(trials), **build_evaluations_entry(sweep.evaluations)}
+            plan["trials"] = build_plan_entries(trials)
+            plan["evaluations"] = build_evaluations_entry(sweep.evaluations)
         return plan | {"submitted_at": time.time(), "code_hash": RESULTS_VERSION}
-    plan = build_plan(spec, trials, RESULTS_VERSION) | build_evaluations_entry(sweep.evaluations)
-    plan |= build_retrainings_entry(previous, trials)
-    plan |= review_edits(sweep, trains_here=not options.trains_elsewhere).plan_entry
-    plan[SCHEDULING_KEY] = describe_scheduling(spec)
+    plan = build_plan(spec, trials, RESULTS_VERSION)
+    if sweep.evaluations:
+        plan["evaluations"] = build_evaluations_entry(sweep.evaluations)
+    if retrainings := list_retrainings(previous, trials):
+        plan["retrainings"] = retrainings
+    review_edits(sweep, trains_here=not options.trains_elsewhere).add_to_plan(plan)
+    plan["scheduling"] = describe_scheduling(spec)
     if spec.tags:
         plan["tags"] = dict(spec.tags)
     if spec.upload:
         plan["upload"] = list(spec.upload)
     if choices.confirms is not None:
         plan["confirms"] = dict(choices.confirms.claims)
-    looks = choices.looks or (previous or {}).get("looks", ())
-    plan |= {SETTINGS_KEY: build_plan_settings(trials), "of": description, "looks": list(looks)}
+    looks = choices.looks or (previous or EMPTY_PLAN).get("looks", ())
+    plan |= {"settings": build_plan_settings(trials), "of": description, "looks": list(looks)}
     if find_secrets(plan):
-        plan[MASK_KEY_ENTRY] = (previous or {}).get(MASK_KEY_ENTRY) or read_mask_key()
+        plan["private_key"] = (previous or EMPTY_PLAN).get("private_key") or read_mask_key()
     finished = {row.trial_id for row in sweep.rows if row.is_trained}
-    return plan | build_looks_entry(previous, plan, {*finished, *sweep.reused, *sweep.archived})
+    plan["earlier_looks"] = list_earlier_looks(previous, plan, {*finished, *sweep.reused, *sweep.archived})
+    return plan
 
 
 def _find_sweep_id(sweep_dir: Path) -> str:

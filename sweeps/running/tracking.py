@@ -1,14 +1,13 @@
 """Opens MLflow for a submission. A store that fails is an error for a user's command, and a warning in a job."""
 
-from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from rich.console import Console
 
 from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import ConfigError
+from minrl.records.plan import Plan
 from minrl.records.tracking.store import MlflowTarget, UnreachableStoreError, prepare_mlflow_store
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.running.central_mirror import lock_sqlite_store
@@ -25,7 +24,7 @@ def check_mlflow_store(options: RunOptions, console: Console) -> None:
 
 
 def open_tracking(
-    options: RunOptions, sweep_dir: Path, plan: Mapping[str, Any], console: Console
+    options: RunOptions, sweep_dir: Path, plan: Plan, console: Console
 ) -> tuple[RunOptions, MlflowTarget | None]:
     """Creates the sweep's run if it is missing. Call `check_mlflow_store` first.
 

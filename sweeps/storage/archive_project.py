@@ -22,7 +22,7 @@ from minrl.core.values import join_truncated
 from minrl.sweeps.file.spec import SweepSpec, parse_spec
 from minrl.sweeps.file.writing import format_sweep_content
 from minrl.sweeps.planning.evaluations import read_planned_evaluations
-from minrl.sweeps.planning.plan_settings import SETTINGS_KEY, read_cell_settings
+from minrl.sweeps.planning.plan_settings import read_cell_settings
 from minrl.trainer.custom_code.permission import ALLOW_CODE_OPTION
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX, TOOLS_INPUT
 
@@ -94,7 +94,7 @@ def _find_stop_rules(plan: Mapping[str, Any]) -> dict[str, object]:
 
 def _list_inputs(plan: Mapping[str, Any]) -> list[str]:
     """The labels of the code and data that the trials and their evaluations have read."""
-    of_trials = plan.get(SETTINGS_KEY, {}).get("inputs", {}).values()
+    of_trials = plan.get("settings", {}).get("inputs", {}).values()
     of_evaluations = [named.inputs for named in read_planned_evaluations(plan).values()]
     return sorted({str(label) for inputs in [*of_trials, *of_evaluations] for label in inputs} - {TOOLS_INPUT})
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from minrl.config.compose import config_to_dict
 from minrl.config.stored_settings import upgrade_settings
-from minrl.records.plan import list_sweep_folders, read_intact_plan
+from minrl.records.plan import Plan, list_sweep_folders, read_intact_plan
 from minrl.sweeps.planning.history import StoredTrial, SweepHistory, read_stored_trial
 from minrl.sweeps.planning.ledger import read_trial_rows
 from minrl.sweeps.planning.plan_settings import make_cell_key, read_cell_settings
@@ -48,7 +48,7 @@ def find_finished_elsewhere(
     return found
 
 
-def _iter_sketched_entries(plan: Mapping[str, Any]) -> Iterator[tuple[Mapping[str, Any], frozenset[tuple[str, Any]]]]:
+def _iter_sketched_entries(plan: Plan) -> Iterator[tuple[Mapping[str, Any], frozenset[tuple[str, Any]]]]:
     sketches = {cell: sketch_settings(upgrade_settings(content)) for cell, content in read_cell_settings(plan).items()}
     for entry in plan["trials"]:
         if (cell := make_cell_key(entry["variant"], entry["axes"])) in sketches:

@@ -28,9 +28,9 @@ from minrl.core.slurm import (
 )
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated
-from minrl.records.plan import parse_submission_number
+from minrl.records.plan import EMPTY_PLAN, parse_submission_number
 from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
-from minrl.sweeps.planning.submissions import SUBMISSION_KEY, read_submissions
+from minrl.sweeps.planning.submissions import read_submissions
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.storage.shared_folder import SUBMIT_LOCK_FILE, SharedFolder
 
@@ -183,7 +183,7 @@ def record_stop(shared: SharedFolder) -> None:
     """
     try:
         (shared.path / STOP_RECORD).parent.mkdir(parents=True, exist_ok=True)
-        shared.write(STOP_RECORD, {SUBMISSION_KEY: read_submission_name(shared), "at": time.time()})
+        shared.write(STOP_RECORD, {"submission": read_submission_name(shared), "at": time.time()})
     except OSError as error:
         if not is_lack_of_space(error):
             raise
@@ -199,12 +199,12 @@ def read_stop_time(shared: SharedFolder) -> float | None:
         if status.st_size and status.st_size == parse_submission_number(read_submission_name(shared)):
             return status.st_mtime
     record = _read_record(shared, STOP_RECORD)
-    return float(record["at"]) if record and record[SUBMISSION_KEY] == read_submission_name(shared) else None
+    return float(record["at"]) if record and record["submission"] == read_submission_name(shared) else None
 
 
 def read_submission_name(shared: SharedFolder) -> str | None:
     """The name of the newest submission."""
-    return (read_plan(shared.path) or {}).get(SUBMISSION_KEY)
+    return (read_plan(shared.path) or EMPTY_PLAN).get("submission")
 
 
 def _read_record(shared: SharedFolder, name: str) -> dict[str, Any] | None:

@@ -13,6 +13,7 @@ from minrl.core.files import link_or_copy
 from minrl.records.directory import MIRROR_FILE, TrialRecord
 from minrl.records.log import LOG_FILE
 from minrl.records.owner import HEARTBEAT_FILE
+from minrl.records.plan import EMPTY_PLAN
 from minrl.records.system_metrics import SYSTEM_FILE
 from minrl.sweeps.planning.ledger import (
     TrialRow,
@@ -93,7 +94,7 @@ def copy_from_origin(trial: PlannedTrial, shared: SharedFolder) -> None:
 
 def unlink_replaced_mirrors(trials: Sequence[PlannedTrial], sweep_dir: Path) -> None:
     """Lets MLflow get trials again that return to a former name. It shows only the newest run of each id."""
-    planned = {entry["directory"] for entry in (read_plan(sweep_dir) or {}).get("trials", ())}
+    planned = {entry["directory"] for entry in (read_plan(sweep_dir) or EMPTY_PLAN)["trials"]}
     num_folders = Counter(folder.name.rpartition("-")[2] for folder in list_trial_folders(sweep_dir))
     for trial in trials:
         if trial.directory not in planned and num_folders[trial.directory.rpartition("-")[2]] > 1:

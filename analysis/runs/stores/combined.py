@@ -19,7 +19,7 @@ from minrl.core.addresses import default_tracking_uri, parse_sqlite_path, redact
 from minrl.core.errors import ConfigError
 from minrl.core.values import join_truncated, pluralize
 from minrl.records.directory import SUPERSEDED_DIR, LifecycleState
-from minrl.records.plan import get_sweep_id, read_sweep_id
+from minrl.records.plan import EMPTY_PLAN, get_sweep_id, read_sweep_id
 from minrl.records.tracking.contents import read_mirror_file
 from minrl.records.tracking.database import query_trial_states
 from minrl.records.tracking.sweep_choice import NO_ID, get_tagged_sweep_id
@@ -132,7 +132,7 @@ class CombinedStore:
 
     def _select_own_runs(self, named: Sequence[StoredRun], local: Sequence[StoredRun]) -> list[StoredRun]:
         """The runs with the sweep's id. Until there are any, a sweep of an earlier release has those without an id."""
-        plan = self._plan or {}
+        plan = self._plan or EMPTY_PLAN
         local_ids = {run.run_id for run in local}
         sweep_ids = {get_tagged_sweep_id(run.tags) for run in named if run.run_id in local_ids} | {get_sweep_id(plan)}
         own = [run for run in named if get_tagged_sweep_id(run.tags) in sweep_ids]

@@ -25,7 +25,7 @@ from minrl.records.directory import (
     MetricLine,
     TrialRecord,
 )
-from minrl.records.plan import PLAN_FILE, find_plan_file, list_sweep_folders, read_plan
+from minrl.records.plan import PLAN_FILE, Plan, find_plan_file, list_sweep_folders, read_plan
 from minrl.records.repair import find_record_damage
 from minrl.records.tracking.contents import (
     build_run_settings,
@@ -61,14 +61,15 @@ class FolderStore:
         folder = self._runs_dir / sweep
         if sweep == keys.SINGLE and find_plan_file(folder) is None:  # `minrl train` writes no plan
             return sorted(file.parent for file in folder.glob("[!.]*/trial.json")) or None
-        trials = (self.plan(sweep) or {}).get("trials")
+        plan = self.plan(sweep)
+        trials = plan and plan.get("trials")
         if not isinstance(trials, list) or not all(
             isinstance(trial, dict) and "directory" in trial for trial in trials
         ):
             return None  # other tools may have a plan.json, too
         return [folder / trial["directory"] for trial in trials] or None
 
-    def plan(self, sweep: str) -> dict[str, Any] | None:
+    def plan(self, sweep: str) -> Plan | None:
         """The sweep's plan. None if there is none, and with a warning if it is corrupted."""
         try:
             return read_plan(self._runs_dir / sweep) if (self._runs_dir / sweep).is_dir() else None

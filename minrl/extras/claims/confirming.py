@@ -21,6 +21,7 @@ from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.extras.claims.deciding import list_compared_variants
+from minrl.records.plan import EMPTY_PLAN
 from minrl.sweeps.file.spec import MAX_LABEL_LENGTH, SweepSpec, parse_spec
 from minrl.sweeps.planning.choices import ClaimConfirmation
 from minrl.sweeps.planning.evaluations import read_planned_evaluations
@@ -82,7 +83,7 @@ def _list_used_seeds(submission: Submission) -> set[int]:
         for folder in submission.runs_dir.glob(f"{spec.name}_*")
         if strip_confirmation_suffix(folder.name) == spec.name
     ]
-    earlier = (seed for folder in others for seed in (read_plan(folder) or {}).get("seeds", ()))
+    earlier = (seed for folder in others for seed in (read_plan(folder) or EMPTY_PLAN).get("seeds", ()))
     return {*list_all_seeds(spec, submission.sweep_dir, ()), *earlier}
 
 

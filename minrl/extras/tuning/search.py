@@ -34,6 +34,7 @@ from minrl.extras.tuning.stages import (
     find_best_cell_given_parents,
     find_parent_variants,
 )
+from minrl.records.plan import EMPTY_PLAN
 from minrl.sweeps.file.command import format_command_setting
 from minrl.sweeps.file.spec import Scalar, SweepSpec
 from minrl.sweeps.file.values import TuningRecord
@@ -88,7 +89,7 @@ def build_tuning_sweep(spec: SweepSpec, grid: TuningGrid, seeds: Sequence[int]) 
 def build_initial_grid(submission: Submission, over: Mapping[str, Sequence[Scalar]]) -> TuningGrid:
     """The values `over` each setting, and those that an interrupted search has added."""
     plan = read_plan(submission.runs_dir / f"{submission.spec.name}_tuning")
-    return build_tuning_grid(over, (plan or {}).get("axes", {}))
+    return build_tuning_grid(over, (plan or EMPTY_PLAN).get("axes", {}))
 
 
 def tune_sweep(

@@ -21,7 +21,7 @@ from minrl.core.masking import mask_secrets
 from minrl.core.nonfatal import warn_on_error
 from minrl.records.directory import LifecycleState, TrialRecord
 from minrl.records.masked_copies import mask_plan
-from minrl.records.plan import get_sweep_id, read_sweep_id
+from minrl.records.plan import Plan, get_sweep_id, read_sweep_id
 from minrl.records.repair import find_record_damage
 from minrl.records.source import TrialSource
 from minrl.records.tracking.annotations import (
@@ -69,7 +69,7 @@ NOTES_HEADING = "\n\n**Notes**\n\n"
 log = logging.getLogger(__name__)
 
 
-def ensure_sweep_run(uri: str, sweep: str, plan: Mapping[str, Any], source: TrialSource | None = None) -> str:
+def ensure_sweep_run(uri: str, sweep: str, plan: Plan, source: TrialSource | None = None) -> str:
     """The id of the sweep's run, which is created if it is missing, with the plan as its artifact plan.json.
 
     Call `prepare_mlflow_store` first. Raises `ConfigError` if the store rejects the run.

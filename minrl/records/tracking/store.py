@@ -30,6 +30,7 @@ from minrl.core.addresses import (
     uri_scheme,
 )
 from minrl.core.errors import ConfigError
+from minrl.records.plan import Plan
 from minrl.records.source import get_user_name
 from minrl.records.tracking.database import (
     DEFAULT_LOCATION_TAG,
@@ -87,7 +88,7 @@ class MlflowTarget:
     tags: Mapping[str, str] | None = None
     upload: tuple[str, ...] = ()
 
-    def with_plan(self, plan: Mapping[str, Any]) -> MlflowTarget:
+    def with_plan(self, plan: Plan) -> MlflowTarget:
         return replace(self, tags=plan.get("tags", {}), upload=tuple(plan.get("upload", ())))
 
 

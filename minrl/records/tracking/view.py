@@ -19,6 +19,7 @@ from urllib.parse import urlencode
 from minrl.core import keys
 from minrl.core.run_score import CURVE, Measure, choose_measure
 from minrl.core.values import format_axis_values
+from minrl.records.plan import Plan
 from minrl.records.tracking.store import (
     check_store_reachable,
     connect_to_mlflow,
@@ -70,7 +71,7 @@ def prepare_sweep_page(uri: str, sweep: str | None, own_id: str | None = None, c
     return SweepPage("" if experiment is None else sweep_page_path(str(experiment.experiment_id), None))
 
 
-def list_planned_cells(plan: Mapping[str, Any]) -> list[str]:
+def list_planned_cells(plan: Plan) -> list[str]:
     """The values of `keys.TAG_POINT` that the plan's trials will have, in the order that decides their colours."""
     order = {}
     for trial in plan.get("trials", ()):

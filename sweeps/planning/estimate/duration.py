@@ -8,13 +8,13 @@ import statistics
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from minrl.config import TrialConfig
 from minrl.core import keys
 from minrl.core.errors import DamagedError
 from minrl.core.host import available_cores
 from minrl.records.directory import TrialRecord
+from minrl.records.plan import EMPTY_PLAN, Plan
 from minrl.records.reevaluation import read_all_metric_lines
 from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, TrialRow, TrialState, list_sweep_names, read_trial_rows
 from minrl.sweeps.planning.trials import read_plan
@@ -120,11 +120,11 @@ def find_measured_speed(scale: str, runs_dir: Path) -> MeasuredSpeed | None:
     return None
 
 
-def _read_plan_or_empty(sweep_dir: Path) -> dict[str, Any]:
+def _read_plan_or_empty(sweep_dir: Path) -> Plan:
     try:
-        return read_plan(sweep_dir) or {}
+        return read_plan(sweep_dir) or EMPTY_PLAN
     except DamagedError:  # `minrl doctor` reports this
-        return {}
+        return EMPTY_PLAN
 
 
 def _measure_trial_speed(row: TrialRow) -> tuple[float, float, float] | None:

@@ -23,7 +23,7 @@ from minrl.config import TrialConfig
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError, MachineError
-from minrl.records.plan import list_sweep_folders
+from minrl.records.plan import EMPTY_PLAN, list_sweep_folders
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.estimate.needs import count_expected_heldout
 from minrl.sweeps.planning.trials import read_plan
@@ -139,7 +139,7 @@ def find_similar_runs(spec: SweepSpec, runs_dir: Path, uri: str | None = None) -
     pilot = spec.name + PILOT_SUFFIX
     for folder in sorted(folders, key=lambda folder: (folder.name != spec.name, folder.name != pilot)):
         try:
-            plan = read_plan(folder) or {}
+            plan = read_plan(folder) or EMPTY_PLAN
             is_same_sweep = folder.name in (spec.name, pilot) and plan.get("scale") == spec.scale
             if is_same_sweep or (spec.program is None and has_same_settings(spec, plan)):
                 yield load_sweep_runs(uri or default_tracking_uri(runs_dir), folder.name, METRICS, runs_dir=runs_dir)

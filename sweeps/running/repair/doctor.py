@@ -14,7 +14,7 @@ from minrl.records.abandoned import move_aside
 from minrl.records.backup import BACKUP_FILE
 from minrl.records.cached_folders import BASE_RESPONSES_DIR
 from minrl.records.checksums import find_checksum_mismatches
-from minrl.records.plan import PLAN_FILE, SUBMISSION_KEY, list_submission_files, read_intact_plan, write_plan
+from minrl.records.plan import EMPTY_PLAN, PLAN_FILE, list_submission_files, read_intact_plan, write_plan
 from minrl.records.temporary_files import find_leftover_files, remove_temporary_path
 from minrl.sweeps.planning.submissions import find_corrupted_code, get_submission_file
 from minrl.sweeps.running.locks import is_sweep_running
@@ -71,7 +71,7 @@ def _find_submission_faults(sweep_dir: Path) -> Iterator[FileFault]:
     corrupted = [file for file in list_submission_files(sweep_dir) if not _is_intact(file)]
     for file in (*corrupted, *find_corrupted_code(sweep_dir)):
         yield _make_corruption_fault(sweep_dir, file, "the trials keep their results")
-    newest = (read_intact_plan(sweep_dir) or {}).get(SUBMISSION_KEY)
+    newest = (read_intact_plan(sweep_dir) or EMPTY_PLAN).get("submission")
     if newest is not None and not (file := get_submission_file(sweep_dir, newest)).exists():
         yield FileFault(file, "is gone", f"{PLAN_FILE} has its decisions: submit the sweep's file again", None)
 

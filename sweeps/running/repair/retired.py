@@ -7,6 +7,7 @@ from pathlib import Path
 from minrl.core.errors import DamagedError
 from minrl.core.file_sizes import measure_size
 from minrl.records.directory import SUPERSEDED_DIR, TrialRecord
+from minrl.records.plan import EMPTY_PLAN
 from minrl.records.temporary_files import remove_folder
 from minrl.sweeps.planning.ledger import list_sweep_names, list_trial_folders, require_sweep
 from minrl.sweeps.planning.submissions import read_submissions
@@ -41,7 +42,7 @@ def remove_retired_trials(sweep: str, runs_dir: Path) -> list[RetiredTrial]:
 
 def _find_retired_trials(sweep_dir: Path) -> Iterator[RetiredTrial]:
     try:
-        entries = (read_plan(sweep_dir) or {}).get("trials")
+        entries = (read_plan(sweep_dir) or EMPTY_PLAN).get("trials")
         newest = read_submissions(sweep_dir, limit=1)
     except DamagedError, OSError:  # reported as a fault
         return

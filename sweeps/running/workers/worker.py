@@ -12,7 +12,6 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from rich.console import Console
 
@@ -21,10 +20,11 @@ from minrl.core.nonfatal import open_display, warn_on_error
 from minrl.core.values import pluralize
 from minrl.records.directory import CRASH_COUNT_KEY, EVALUATING_DIR, LifecycleState, TrialRecord, TrialStatus
 from minrl.records.origin_differences import read_open_edits, read_stale_caches
+from minrl.records.plan import EMPTY_PLAN, Plan
 from minrl.records.repair import read_status_despite_loss
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.planning.plan_changes import describe_edits
-from minrl.sweeps.planning.submissions import SUBMISSION_KEY, SubmissionRecord
+from minrl.sweeps.planning.submissions import SubmissionRecord
 from minrl.sweeps.planning.trials import (
     PlannedTrial,
     build_plan_entries,
@@ -126,7 +126,7 @@ def run_worker(submission: Submission, console: Console) -> int:
 def _has_ended(sweep: PlannedSweep, console: Console) -> bool:
     """Whether the sweep has exactly these trials, and all are finished. Prints that, and what was edited since."""
     trials, rows = sweep.trials, sweep.rows
-    plan = read_plan(sweep.sweep_dir) or {}
+    plan = read_plan(sweep.sweep_dir) or EMPTY_PLAN
     is_planned = build_plan_entries(trials) == plan.get("trials")
     if not is_planned or any(trial.origin for trial in trials) or any(row.state not in FINISHED_STATES for row in rows):
         return False
@@ -194,7 +194,7 @@ def _submit_for_workers(
     with lock_submissions(shared.path):
         repair_finished_trials(sweep.trials, sweep.read_rows(), console)
         record = build_submission_record(sweep, options, summary, console)
-        stored_plan = read_plan(shared.path) or {}
+        stored_plan = read_plan(shared.path) or EMPTY_PLAN
         is_same = _serialize_without_time(stored_plan) == _serialize_without_time(record.plan)
         has_others = list_live_workers(shared) or (command and find_submitting_attempt(shared, command))
         if is_same and has_others and read_stop_time(shared) is None:
@@ -206,8 +206,8 @@ def _submit_for_workers(
     return record
 
 
-def _serialize_without_time(plan: Mapping[str, Any]) -> str:
-    return json.dumps({**plan, "submitted_at": None, SUBMISSION_KEY: None})
+def _serialize_without_time(plan: Plan) -> str:
+    return json.dumps({**plan, "submitted_at": None, "submission": None})
 
 
 class SweepWorker:
