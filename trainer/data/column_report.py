@@ -102,8 +102,7 @@ def build_column_report(
 
     Raises `ConfigError` if the prompt lacks a column that the question needs, and for rows of several splits.
     """
-    roles = {"question": reader.question.columns, "choices": reader.choices.columns, "answer": reader.answer.columns}
-    roles |= other_roles
+    roles = _list_roles(reader, other_roles)
     summary = summarize_columns(reader.columns, roles, unused_label)
     if reader.settings.choices is not None and not reader.choices.columns:
         summary += f". Every row has the choices {reader.settings.choices}"
@@ -118,16 +117,10 @@ def build_column_report(
             summary += f". {column} is empty in {empty:,} of the first {len(reader.sample):,} rows"
     if escapes := dict.fromkeys(word for template in reader.templates for word in template.kept_escapes):
         summary += f". The template keeps the backslash in {', '.join(escapes)}: for a line break there, use a real one"
-    # A template for the answer can read the choices without showing them.
-    visible_roles = roles | {"answer": ()} if len(reader.answer.columns) > 1 else roles
-    tools = _find_tool_columns(reader, _find_unused_columns(reader.columns, visible_roles))
-    unused = _find_unused_columns(reader.columns, visible_roles | {"tools": tools})
-    _require_one_split(reader, unused)
-    _require_whole_question(reader, unused, reader.sample)
-    for name in filter(_NEEDED_NAMES.search, unused):  # it may be filled only in later rows
-        if len(reader.sample) == SAMPLE_ROWS and all(is_empty_cell(get_cell(row, name)) for _, row in reader.sample):
-            filled = (entry for entry in reader.read_rows() if not is_empty_cell(get_cell(entry[1], name)))
-            _require_whole_question(reader, unused, list(islice(filled, SAMPLE_ROWS)))
+    unseen = _list_unseen_columns(reader, other_roles)
+    tools = _find_tool_columns(reader, unseen)
+    _require_one_split(reader, unseen)
+    require_whole_question(reader, {**other_roles, "tools": tools})
     warnings = _check_truncated_lists(reader) + _check_answer_in_question(reader) + check_cells(reader)
     if tools:
         warnings.append(
@@ -138,6 +131,28 @@ def build_column_report(
     if message := describe_missing_header(reader.settings, reader.source, reader.columns, rows):
         warnings.insert(0, message)
     return ColumnReport(reader.source, summary, warnings)
+
+
+def require_whole_question(reader: RowReader, other_roles: Mapping[str, Sequence[str]]) -> None:
+    """Raises `ConfigError` if the prompt lacks a column that the question needs."""
+    unused = _list_unseen_columns(reader, other_roles)
+    _reject_unseen_parts(reader, unused, reader.sample)
+    for name in filter(_NEEDED_NAMES.search, unused):  # it may be filled only in later rows
+        if len(reader.sample) == SAMPLE_ROWS and all(is_empty_cell(get_cell(row, name)) for _, row in reader.sample):
+            filled = (entry for entry in reader.read_rows() if not is_empty_cell(get_cell(entry[1], name)))
+            _reject_unseen_parts(reader, unused, list(islice(filled, SAMPLE_ROWS)))
+
+
+def _list_roles(reader: RowReader, other_roles: Mapping[str, Sequence[str]]) -> dict[str, Sequence[str]]:
+    roles = {"question": reader.question.columns, "choices": reader.choices.columns, "answer": reader.answer.columns}
+    return {**roles, **other_roles}
+
+
+def _list_unseen_columns(reader: RowReader, other_roles: Mapping[str, Sequence[str]]) -> list[str]:
+    roles = _list_roles(reader, other_roles)
+    if len(reader.answer.columns) > 1:  # a template for the answer can read the choices without showing them
+        roles["answer"] = ()
+    return _find_unused_columns(reader.columns, roles)
 
 
 def _check_answer_in_question(reader: RowReader) -> list[str]:
@@ -217,7 +232,7 @@ def _require_one_split(reader: RowReader, unused: Sequence[str]) -> None:
             )
 
 
-def _require_whole_question(reader: RowReader, unused: Sequence[str], sample: Sequence[tuple[str, Row]]) -> None:
+def _reject_unseen_parts(reader: RowReader, unused: Sequence[str], sample: Sequence[tuple[str, Row]]) -> None:
     """Raises `ConfigError` for an unused column with a passage or with choices.
 
     A user who names the question has decided what the model sees. Only references that name a choice overrule this.

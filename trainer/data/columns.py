@@ -55,6 +55,7 @@ class ColumnSettings:
     prefix: str = field(default="task.params.", compare=False)
     question_file: str | None = field(default=None, compare=False)  # the file that `question` is from
     is_question_detected: bool = field(default=False, compare=False)  # the user has not named it
+    other_fields: Sequence[str] = field(default=(), compare=False)  # the columns or templates of further settings
 
     def __post_init__(self) -> None:
         for key, kinds in (("question", str | int), ("answer", str | int), ("choices", str | list)):
@@ -337,6 +338,12 @@ def _parse_cell(cell: object) -> object:
     return value
 
 
+def find_question_columns(columns: Sequence[str], is_recipe: bool = False) -> list[str]:
+    """The columns with a usual name for the question. With `is_recipe`, that of TRL and verl comes first."""
+    usual_names = RECIPE_QUESTION_COLUMNS if is_recipe else column_detection.QUESTION_COLUMNS
+    return column_detection.find_candidate_columns(columns, usual_names)
+
+
 def find_answer_columns(columns: Sequence[str], rows: Sequence[Row], settings: ColumnSettings) -> list[str]:
     """The columns with a usual name for the reference. With choices, more names count, and empty columns do not."""
     if settings.choices is None:
@@ -379,8 +386,7 @@ def fill_default_columns(
 
     With `is_recipe`, the columns that TRL and verl read come first, and an unclear answer stays unset.
     """
-    usual_names = RECIPE_QUESTION_COLUMNS if is_recipe else column_detection.QUESTION_COLUMNS
-    candidates = {"question": column_detection.find_candidate_columns(columns, usual_names)}
+    candidates = {"question": find_question_columns(columns, is_recipe)}
     if not is_recipe:
         candidates["answer"] = find_answer_columns(
             [name for name in columns if name != settings.question], rows, settings

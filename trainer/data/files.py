@@ -32,6 +32,7 @@ from minrl.trainer.data.column_detection import (
 from minrl.trainer.data.column_report import ColumnReport, build_column_report
 from minrl.trainer.data.columns import (
     DEFAULT_COLUMNS,
+    MIN_ROWS,
     ColumnSettings,
     Row,
     RowContent,
@@ -39,6 +40,7 @@ from minrl.trainer.data.columns import (
     fill_default_columns,
     find_recipe_answer_columns,
 )
+from minrl.trainer.data.layouts import complete_column_settings
 from minrl.trainer.data.prepared import (
     EXPRESSION,
     NUMBER,
@@ -50,6 +52,7 @@ from minrl.trainer.data.prepared import (
 from minrl.trainer.data.templates import is_template
 
 SCHEMA_SAMPLE_ROWS = 20  # first rows, whose nested fields become columns
+_NO_NUMBER = "unparsable_gold"
 
 
 def is_raw_data_file(path: Path, settings: ColumnSettings = DEFAULT_COLUMNS) -> bool:
@@ -106,6 +109,12 @@ class DataFile:
         """The question of each problem, by id."""
         return {problem.id: problem.prompt for problem in self.problems}
 
+    @cached_property
+    def text_answer_ids(self) -> set[str]:
+        """The rows that ask for a word among questions for numbers, if there are too many of them to be mistakes."""
+        rows = [row for row in self.bad_rows if row.why == _NO_NUMBER and not describe_corrupted_number(row.answer)]
+        return {row.id for row in rows} if len({row.answer for row in rows}) >= MIN_ROWS else set()
+
     def report_columns(self, roles: Mapping[str, Sequence[str]] | None = None) -> ColumnReport:
         assert self.reader is not None
         system = find_system_column(self.reader.columns)
@@ -121,11 +130,11 @@ class DataFile:
         return report._replace(warnings=[*report.warnings, warning])
 
     def require_valid_problems(self) -> None:
-        """Raises `ConfigError` for a bad row, unless it repeats a question."""
+        """Raises `ConfigError` for a bad row, unless it repeats a question or asks for a word."""
         first_copies = drop_exact_duplicates(self.problems)
         repeats = {problem.id for problem in self.problems} - {problem.id for problem in first_copies}
         for row in self.bad_rows:
-            if row.id not in repeats:
+            if row.id not in repeats and row.id not in self.text_answer_ids:
                 raise ConfigError(row.message)
 
 
@@ -185,6 +194,7 @@ def open_row_reader(path: Path, settings: ColumnSettings, keeps_rows: bool = Fal
 
     first_rows = [row for _, row in islice(read_rows(), SCHEMA_SAMPLE_ROWS)]
     columns = expand_nested_columns(list(first_rows[0]) if table is None else table.columns, first_rows)
+    settings = complete_column_settings(str(path), columns, read_rows, settings, is_recipe=keeps_rows)
     settings = fill_default_columns(settings, str(path), columns, first_rows, is_recipe=keeps_rows)
     return RowReader(str(path), columns, read_rows, settings)
 
@@ -242,7 +252,8 @@ def _read_rows(path: Path, given: ColumnSettings, is_exact: bool, keeps_rows: bo
             message = f"{fault}: set {settings.name(missing)} to another column, {_suggest_prepare_command(path)}"
             bad_rows.append(BadRow(f"no_{missing}", id, reference or cell, message))
     list_note = describe_list_answers(unpacked) if unpacked else ""
-    answers = find_recipe_answer_columns(columns, [row.cells for row in rows[:SCHEMA_SAMPLE_ROWS]], given)
+    with_choices = replace(given, choices=settings.choices)
+    answers = find_recipe_answer_columns(columns, [row.cells for row in rows[:SCHEMA_SAMPLE_ROWS]], with_choices)
     return DataFile(
         path, problems, bad_rows, EXPRESSION, reader, is_exact, list_note, with_requests, keeps_rows, rows, answers
     )
@@ -280,7 +291,7 @@ def _make_non_numeric_row(path: Path, problem: PreparedProblem) -> BadRow:
         f"{_format_row_label(path, problem)}: {problem.answer!r} is no number ({cause}): "
         f"{_suggest_prepare_command(path)}"
     )
-    return BadRow("unparsable_gold", problem.id, problem.answer, message)
+    return BadRow(_NO_NUMBER, problem.id, problem.answer, message)
 
 
 def _format_row_label(path: Path, problem: PreparedProblem) -> str:

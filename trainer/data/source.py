@@ -84,10 +84,13 @@ class DataSource:
     @property
     def prepared_settings(self) -> dict[str, Any]:
         """The settings for columns with which a set was prepared."""
-        return dict((read_manifest(self.path) or {}).get("column_settings", {}))
+        return dict(self._read_manifest().get("column_settings", {}))
+
+    def _read_manifest(self) -> dict[str, Any]:
+        return read_manifest(self.path) or {}
 
     @property
     def has_choices(self) -> bool:
-        if self.file is not None and self.settings.choices is not None:
+        if self.reader is not None and self.reader.settings.choices is not None:
             return True
-        return self.is_prepared and "choices" in self.prepared_settings
+        return self.is_prepared and ("choices" in self.prepared_settings or "choices" in self._read_manifest())

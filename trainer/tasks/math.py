@@ -128,6 +128,7 @@ class MathTask:
             raise ConfigError("system is a part of a chat: set system=null, or chat=true")
         self._expects = None if expects is None else _parse_enum_setting("expects", expects, Expects)
         shared = ColumnSettings(question, answer, choices, answer_format).with_question_file(question_file)
+        self._solution, self._group_by = solution, group_by
         self._open_sources(train, parse_eval_sets(eval), shared, columns)
         if time_limit_s <= 0 or processes < 1:
             raise ConfigError("time_limit_s must be above 0 and processes at least 1: 3.0 and 2 are usual")
@@ -150,7 +151,6 @@ class MathTask:
         self._instruction = instruction
         self._system = system
         self._chat = None if chat is None else bool(chat)
-        self._solution, self._group_by = solution, group_by
         uses_math_verify = checker == CheckerKind.math_verify
         self._pool = CheckerPool(
             processes, time_limit_s, worker=MATH_VERIFY_SCRIPT if uses_math_verify else CHECKER_SCRIPT
@@ -340,7 +340,8 @@ class MathTask:
 
         def open_source(name: str, key: str, value: object) -> DataSource:
             path = _parse_dataset_path(key, value)
-            source = DataSource(path, settings[name], self._expects, self._is_exact, self.keeps_rows)
+            own = replace(settings[name], other_fields=[str(text) for text in (self._solution, self._group_by) if text])
+            source = DataSource(path, own, self._expects, self._is_exact, self.keeps_rows)
             return sources.setdefault((path, repr(settings[name].explicit_values)), source)
 
         self._training_source = None if train is None else open_source(TRAIN_SET_NAME, "train", train)
@@ -514,6 +515,7 @@ class MathTask:
     def _read(self, source: DataSource, split_set: str | None) -> list[Problem]:
         rows = self._rows(source)
         expects = source.answer_type
+        with_text = set() if source.file is None or self._expects else source.file.text_answer_ids
         problems = [
             Problem(
                 id=row.id if split_set is None else f"{split_set}/{row.id}",
@@ -524,7 +526,7 @@ class MathTask:
                 system=row.system,
                 turns=row.turns,
                 chat=False if _has_finished_prompt(row) else self._chat,
-                expects=expects,
+                expects=Expects.expression.value if row.id in with_text else expects,
                 tolerance=row.tolerance or self._tolerance,
             )
             for row in rows

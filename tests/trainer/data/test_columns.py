@@ -124,7 +124,7 @@ def test_a_passage_is_advised_for_the_prompt(name: str, task: str) -> None:
 
 @both_tasks
 def test_a_user_who_names_the_question_decides_on_the_passage(task: str) -> None:
-    write_rows(lambda n: {"context": f"Story {n}.", "answer": n + 100})
+    write_rows(lambda n: {"premise": f"Story {n}.", "answer": n + 100})
     assert "task.params.question=question" in find_rejection(task=task)
     assert not find_warnings("question=question", task=task)
 
@@ -132,13 +132,13 @@ def test_a_user_who_names_the_question_decides_on_the_passage(task: str) -> None
 def test_a_passage_in_late_rows_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     for module in ("columns", "column_report"):
         monkeypatch.setattr(f"minrl.trainer.data.{module}.SAMPLE_ROWS", 10)
-    write_rows(lambda n: {"answer": n + 100} | ({"context": f"Story {n}."} if n > 25 else {}))
-    assert "'context'" in find_rejection()
+    write_rows(lambda n: {"answer": n + 100} | ({"premise": f"Story {n}."} if n > 25 else {}))
+    assert "'premise'" in find_rejection()
 
 
 def test_a_set_without_its_passage_is_not_prepared() -> None:
-    write_rows(lambda n: {"Body": f"Story {n}.", "answer": n + 100})
-    with pytest.raises(ConfigError, match="does not see 'Body'"):
+    write_rows(lambda n: {"Table": f"Story {n}.", "answer": n + 100})
+    with pytest.raises(ConfigError, match="does not see 'Table'"):
         prepare_dataset(PrepareRequest("own", "rows.jsonl", Path("made")))
     assert not Path("made").exists()
     named = CustomColumns(question=["question"])
@@ -430,12 +430,13 @@ def test_a_large_loss_names_the_settings_that_help(make_row: MakeRow, setting: s
 
 @pytest.mark.parametrize("cells", [{"option1": "Ian", "option2": "Eva"}, {"options": ["Ian", "Eva"]}])
 @pytest.mark.parametrize(
-    ("text", "references", "warns"),
+    ("text", "references", "is_appended"),
     [("Ian met Eva", "12", True), ("Ian met Eva", ["Ian", "Eva"], False), ("1) Ian 2) Eva", "12", False)],
 )
-def test_mentioned_choices_need_labels(cells: dict[str, Any], text: str, references: Any, warns: bool) -> None:
+def test_mentioned_choices_need_labels(cells: dict[str, Any], text: str, references: Any, is_appended: bool) -> None:
     write_rows(lambda n: {"question": f"Q{n}? {text}", **cells, "answer": references[n % 2]})
-    assert "task.params.choices" in find_rejection() if warns else not find_warnings()
+    assert not find_warnings()
+    assert ("A. Ian\nB. Eva" in read_problems()[0].prompt) == is_appended
 
 
 @pytest.mark.parametrize("params", [(), ("choices=[yes,no]",)])

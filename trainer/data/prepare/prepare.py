@@ -49,7 +49,12 @@ from minrl.trainer.data.prepare.published_datasets import (
     get_dataset_spec,
 )
 from minrl.trainer.data.prepare.rows import ColumnMapping, UnusableRow, choose_columns, row_to_problem
-from minrl.trainer.data.prepare.source_columns import SourceColumns, apply_column_settings, reject_missing_header
+from minrl.trainer.data.prepare.source_columns import (
+    SourceColumns,
+    apply_column_settings,
+    complete_custom_columns,
+    reject_missing_header,
+)
 from minrl.trainer.data.prepare.sources import DatasetSource, Row, open_dataset_source
 from minrl.trainer.data.prepared import (
     DEFAULT_INSTRUCTION,
@@ -167,6 +172,8 @@ def prepare_dataset(
         "column_summary": report.summary,
         "column_warnings": list(report.warnings),
     }
+    if columns.reader is not None and columns.reader.settings.choices is not None:
+        manifest["choices"] = columns.reader.settings.choices
     for warning in check_reference_answers(kept, source.name):
         log.warning("warning: %s", warning)
     try:
@@ -180,6 +187,8 @@ def find_columns(
     name: str, spec: DatasetSpec, source: DatasetSource, custom: CustomColumns
 ) -> tuple[str, SourceColumns]:
     """Returns the name of the dataset and its columns, from the user's settings or else by detection."""
+    if spec.is_own:
+        custom = complete_custom_columns(source, custom)
     if custom.settings.explicit_values:
         return name, apply_column_settings(source, custom)
     try:

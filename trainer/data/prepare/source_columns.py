@@ -9,6 +9,7 @@ from minrl.core.notes import print_note_once
 from minrl.trainer.data.column_detection import find_system_column, resolve_column_name
 from minrl.trainer.data.column_report import ColumnReport, build_column_report, summarize_columns
 from minrl.trainer.data.columns import RowReader, describe_missing_header, fill_default_columns
+from minrl.trainer.data.layouts import complete_column_settings
 from minrl.trainer.data.prepare.published_datasets import CustomColumns
 from minrl.trainer.data.prepare.rows import ColumnMapping
 from minrl.trainer.data.prepare.sources import SCHEMA_SAMPLE_ROWS, DatasetSource, Row
@@ -54,6 +55,16 @@ class SourceColumns:
         detected = replace(custom, question=mapping.question, answer=mapping.answer, settings=settings)
         reader = self.reader or _open_reader(source, detected)
         return build_column_report(reader, roles)
+
+
+def complete_custom_columns(source: DatasetSource, custom: CustomColumns) -> CustomColumns:
+    """The options with the settings that the source's layout needs. Options that name columns stay as they are."""
+    if custom.question or custom.answer or custom.pattern:
+        return custom
+    settings = complete_column_settings(
+        source.name, source.columns, lambda: source.iter_labelled_rows(source.columns), custom.settings
+    )
+    return replace(custom, settings=settings)
 
 
 def apply_column_settings(source: DatasetSource, custom: CustomColumns) -> SourceColumns:
