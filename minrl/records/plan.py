@@ -89,6 +89,31 @@ class StoredStaleCache(TypedDict):
     submitted: str
 
 
+class DroppedValue(TypedDict):
+    """A value of a search that gets no more seeds."""
+
+    variant: str
+    values: dict[str, Any]  # of the searched settings
+    num_seeds: int  # that it has had: the first ones of the plan
+    reason: str  # such as "diverged with seed 1"
+
+
+class SearchOutcome(TypedDict):
+    """What the race of a search has decided so far (`records.search`)."""
+
+    dropped: list[DroppedValue]
+    unneeded: list[str]  # the ids of the trials that it does not need. Some may have run ahead of it
+
+
+class PlannedSearch(TypedDict):
+    """The axes whose losing values get no more seeds. `axes` has the listed values, and `trials` also further ones."""
+
+    settings: list[str]
+    by: str | None  # the metric that decides; None for the main result
+    max_added: int  # values beyond each end of the listed ones
+    outcome: NotRequired[SearchOutcome]  # readers add this, and remove the unneeded trials
+
+
 class Plan(TypedDict):
     """The content of plan.json. An absent list, mapping or text is empty, unless its comment says otherwise."""
 
@@ -100,6 +125,7 @@ class Plan(TypedDict):
     overrides: list[str]
     variants: dict[str, list[str]]  # the overrides of each variant
     axes: dict[str, Any]  # the values of each shared axis; under a variant's name, a mapping with its own axes
+    search: NotRequired[PlannedSearch]  # absent: all cells get all seeds
     seeds: list[int]  # of all trials
     added_seeds: list[int]  # those that the file does not have
     tuned: NotRequired[StoredTuning]  # absent: it was not tuned

@@ -25,8 +25,9 @@ from minrl.records.directory import (
     MetricLine,
     TrialRecord,
 )
-from minrl.records.plan import PLAN_FILE, Plan, find_plan_file, list_sweep_folders, read_plan
+from minrl.records.plan import PLAN_FILE, Plan, find_plan_file, list_sweep_folders
 from minrl.records.repair import find_record_damage
+from minrl.records.search import read_needed_plan
 from minrl.records.tracking.contents import (
     build_run_settings,
     build_run_tags,
@@ -72,7 +73,7 @@ class FolderStore:
     def plan(self, sweep: str) -> Plan | None:
         """The sweep's plan. None if there is none, and with a warning if it is corrupted."""
         try:
-            return read_plan(self._runs_dir / sweep) if (self._runs_dir / sweep).is_dir() else None
+            return read_needed_plan(self._runs_dir / sweep) if (self._runs_dir / sweep).is_dir() else None
         except DamagedError as error:
             warn_once(str(error))
             return None

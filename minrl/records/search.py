@@ -1,0 +1,72 @@
+"""What the search of a sweep has decided. Runners write it (`sweeps.planning.search`), and the analysis reads it.
+
+A plan lists every trial that its search may need. Whatever shows or stores results takes the plan from
+`read_needed_plan`, so that the other trials are neither missing nor counted.
+"""
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TypedDict, cast
+
+from minrl.core.errors import DamagedError
+from minrl.core.files import read_checksummed_json, write_checksummed_json
+from minrl.core.values import format_axis_values, pluralize
+from minrl.records.plan import DroppedValue, Plan, SearchOutcome, read_plan
+
+SEARCH_FILE = "search.json"
+
+
+class SearchResult(TypedDict):
+    """The number with which a finished trial takes part."""
+
+    version: str  # of the trial's end and the search's metric. With another one, the trial is measured again
+    gain: float | None  # more is better
+    is_share: bool
+    rank: int  # of the metric's meaning. A held-out accuracy has a lower one than a training reward
+
+
+class SearchRecord(TypedDict):
+    """The content of search.json."""
+
+    outcome: SearchOutcome
+    results: dict[str, SearchResult]  # by trial id
+
+
+def write_search_record(sweep_dir: Path, record: SearchRecord) -> None:
+    write_checksummed_json(sweep_dir / SEARCH_FILE, record)
+
+
+def read_search_record(sweep_dir: Path) -> SearchRecord | None:
+    """None if the file is missing or corrupted. It follows from the trials, so the next submission restores it."""
+    try:
+        content = cast(SearchRecord, read_checksummed_json(sweep_dir / SEARCH_FILE))
+    except FileNotFoundError, DamagedError:
+        return None
+    return {"outcome": content["outcome"], "results": content["results"]}
+
+
+def read_needed_plan(sweep_dir: Path) -> Plan | None:
+    """`read_plan`, without the trials that its search does not need."""
+    plan = read_plan(sweep_dir)
+    return None if plan is None else select_needed_trials(plan, sweep_dir)
+
+
+def select_needed_trials(plan: Plan, sweep_dir: Path) -> Plan:
+    """The plan with the recorded outcome of its search, and without the trials that this does not need."""
+    if "search" not in plan or (record := read_search_record(sweep_dir)) is None:
+        return plan
+    unneeded = set(record["outcome"]["unneeded"])
+    return {
+        **plan,
+        "search": {**plan["search"], "outcome": record["outcome"]},
+        "trials": [entry for entry in plan["trials"] if entry["trial_id"] not in unneeded],
+    }
+
+
+def describe_dropped_values(dropped: Sequence[DroppedValue]) -> list[str]:
+    """A line for each: ``grpo, lr_scale=9 after 2 seeds: 17.2 points behind lr_scale=1``."""
+    return [
+        f"{', '.join([value['variant'], *format_axis_values(value['values'])])} "
+        f"after {pluralize(value['num_seeds'], 'seed')}: {value['reason']}"
+        for value in dropped
+    ]
