@@ -16,8 +16,8 @@ from statistics import median
 
 from minrl.config import ProgramConfig, TrialConfig
 from minrl.records.directory import ORIGIN_FILE, TrialIdentity, TrialRecord
-from minrl.sweeps.other_trainers.command_origin import WATCH_VARIABLE, CommandOrigin
-from minrl.sweeps.other_trainers.process import start_guarded_command
+from minrl.sweeps.trainers.custom.command_origin import WATCH_VARIABLE, CommandOrigin
+from minrl.sweeps.trainers.custom.process import start_guarded_command
 
 REPEATS = 3
 OPENS = 50_000

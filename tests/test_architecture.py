@@ -98,7 +98,7 @@ LIGHT = (
     "analysis/measures/x_axis.py",
     "minrl/cli/data.py",
     "minrl/cli/model.py",
-    "sweeps/file/command.py",
+    "sweeps/trainers/custom/file_keys.py",
     "sweeps/file/spec.py",
     "sweeps/planning/estimate/needs.py",
     "sweeps/planning/trials.py",

@@ -12,7 +12,6 @@ from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
 from minrl.sweeps.planning.code import use_kept_code
-from minrl.sweeps.planning.commands import format_training_command
 from minrl.sweeps.planning.estimate.duration import compute_local_concurrency
 from minrl.sweeps.planning.estimate.machine_plan import (
     can_start,
@@ -43,6 +42,7 @@ from minrl.sweeps.running.submitting import print_plan_changes
 from minrl.sweeps.running.sweep_checks import check_sweep_data, find_machine_problems
 from minrl.sweeps.running.trial_folders import report_not_reused
 from minrl.sweeps.storage.bases import describe_base_models
+from minrl.sweeps.trainers.custom.commands import format_training_command
 from minrl.trainer.trial.forecast.estimate import TrialEstimate
 from minrl.trainer.trial.machine_needs import GPU_SIZE_TOPIC
 from minrl.trainer.trial.preflight import first_problem_and_prompt, longest_prompt_tokens

@@ -11,8 +11,8 @@ from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
 from minrl.records.plan import EMPTY_PLAN, read_plan
-from minrl.sweeps.file.overrides import format_override
 from minrl.sweeps.file.spec import list_built_in_sweeps, parse_evaluation_name
+from minrl.sweeps.grid.overrides import format_override
 from minrl.sweeps.planning.evaluation_edits import name_evaluation
 from minrl.sweeps.planning.evaluations import has_saved_models
 from minrl.sweeps.planning.ledger import read_ledger, require_sweep

@@ -17,8 +17,8 @@ def submit_to_ray(
 ) -> int:
     """Submits the sweep as a job of the cluster. Returns its exit code, or 0 if it still runs."""
     from minrl.sweeps.file.spec import find_sweep_file, load_spec
-    from minrl.sweeps.other_trainers.consent import ALLOW_COMMAND, confirm_command
     from minrl.sweeps.ray_tune.clusters.jobs import connect_to_job_server, stream_job_logs, submit_job
+    from minrl.sweeps.trainers.custom.consent import ALLOW_COMMAND, confirm_command
 
     if not PurePosixPath(runs_dir).is_absolute():
         raise ConfigError(f"--runs-dir {runs_dir} is a path on the cluster's nodes: write it from /, as /shared/runs")

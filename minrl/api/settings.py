@@ -13,8 +13,8 @@ from minrl.config import TrialConfig
 from minrl.core.errors import ConfigError
 from minrl.core.files import is_module_name
 from minrl.core.package import own_module
-from minrl.sweeps.file.overrides import format_override_value
 from minrl.sweeps.file.spec import CUSTOM_CODE_KEYS
+from minrl.sweeps.grid.overrides import format_override_value
 from minrl.trainer.custom_code.loading import find_module_file, is_python_file_name
 
 Settings = str | Sequence[str] | Mapping[str, Any]

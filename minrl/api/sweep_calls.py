@@ -27,7 +27,7 @@ from minrl.core.errors import TrialError
 from minrl.core.installation import require_full_install
 from minrl.core.values import read_yaml
 from minrl.sweeps.file.changes import SweepChanges
-from minrl.sweeps.file.spec import Scalar
+from minrl.sweeps.grid.sweep_grid import Scalar
 
 
 @dataclass(frozen=True)

@@ -40,9 +40,7 @@ from minrl.sweeps.file.spec import (
     load_spec,
 )
 from minrl.sweeps.file.writing import write_changed_sweep_file
-from minrl.sweeps.other_trainers.consent import confirm_command, require_command_consent
 from minrl.sweeps.planning.choices import PlanChoices
-from minrl.sweeps.planning.code import hash_from_copy
 from minrl.sweeps.planning.edits import ACCEPT_EDIT
 from minrl.sweeps.planning.plan_changes import format_changes
 from minrl.sweeps.planning.retraining import RETRAIN
@@ -65,6 +63,8 @@ from minrl.sweeps.slurm.roles import JobRole, choose_job_role
 from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.storage.shared_folder import SharedFolder, open_shared_sweep_folder
 from minrl.sweeps.storage.slurm_jobs import JobCommand
+from minrl.sweeps.trainers.custom.consent import confirm_command, require_command_consent
+from minrl.trainer.recording.code_copies import hash_from_copy
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -10,7 +10,7 @@ from minrl.core.terminal import open_console
 from minrl.extras.tuning.file import choose_tuned_file_path
 from minrl.extras.tuning.metric import check_tuning_metric
 from minrl.extras.tuning.search import DEFAULT_LR_GRID, build_initial_grid, build_tuning_sweep, tune_sweep
-from minrl.sweeps.file.spec import Scalar
+from minrl.sweeps.grid.sweep_grid import Scalar
 
 
 def run_tuning(

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from minrl.core.schemas import DIALECT, Schema, mapping_with_keys
 from minrl.core.seeds import MAX_SEED
-from minrl.sweeps.file.values import MAX_MAGNITUDE, MAX_RETRIES, MAX_TRIALS, SECONDS_PER_UNIT
+from minrl.sweeps.grid.values import MAX_MAGNITUDE, MAX_RETRIES, MAX_TRIALS, SECONDS_PER_UNIT
 
 _TEXT = {"title": "a text", "type": "string"}
 _SEED = {"type": "integer", "minimum": 0, "maximum": MAX_SEED}

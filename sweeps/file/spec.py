@@ -4,33 +4,28 @@ import itertools
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from functools import cached_property
 from pathlib import Path
 from typing import Any
 
 from minrl.config.compose import (
-    REWARD_KEY,
     check_unquoted_value,
-    has_reward_function,
     is_free_form,
     list_checker_task_overrides,
     override_key,
 )
-from minrl.config.external_trainer import ProgramConfig
 from minrl.config.model import parse_variant_at_step
 from minrl.core.encodings import decode_text
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import parse_user_path
 from minrl.core.schemas import check_schema
 from minrl.core.values import UnquotedScalar, read_yaml
-from minrl.sweeps.file.command import parse_command_settings, parse_program_config
-from minrl.sweeps.file.overrides import decode_axis_value, encode_axis_value, format_override
 from minrl.sweeps.file.schema import SWEEP_SCHEMA
-from minrl.sweeps.file.values import (
+from minrl.sweeps.grid.overrides import decode_axis_value, encode_axis_value
+from minrl.sweeps.grid.sweep_grid import SIDE_STUDIES_DIR, SPECS_DIR, Axes, Scalar, SweepGrid, find_code_folder
+from minrl.sweeps.grid.values import (
     DEFAULT_RETRIES,
     MAX_TRIALS,
     GpuPrice,
-    StopRules,
     TuningRecord,
     parse_duration,
     parse_number_mapping,
@@ -39,10 +34,11 @@ from minrl.sweeps.file.values import (
     parse_tags,
     parse_tuning_record,
 )
+from minrl.sweeps.trainers.custom.file_keys import parse_command_settings, parse_program_config
+from minrl.sweeps.trainers.interface import Trainer
+from minrl.sweeps.trainers.registry import get_trainer
 from minrl.trainer.custom_code.loading import find_module_file, split_function_names
 
-SPECS_DIR = Path(__file__).parents[1] / "specs"
-SIDE_STUDIES_DIR = SPECS_DIR / "side_studies"
 STARTER_SWEEPS = ("demo", "quickstart", "dapo_parts", "ablations_asdiv", "paper_small")  # those that a new user needs
 LABEL_PATTERN = re.compile(r"[A-Za-z0-9_.+-]+")
 MAX_LABEL_LENGTH = 80  # labels are part of folder names, which can have 255 characters
@@ -62,47 +58,25 @@ CUSTOM_CODE_KEYS = (
     "optim.optimizer",
 )
 
-Scalar = str | int | float | bool | None
-Axes = Mapping[str, tuple[Scalar, ...]]
-
 
 @dataclass(frozen=True)
-class SweepSpec:
-    """The content of a sweep file.
+class SweepSpec(SweepGrid):
+    """The content of a sweep file: its grid of trials, and how they run.
 
-    variants: the overrides of each label.
-    axes: the values of each dotted key. own_axes: those of single variants, which replace the shared values.
     evaluations: the overrides of each named evaluation.
     edit_notes: what has become of an edit of the evaluation in `overrides` (`sweeps.planning.evaluation_edits`).
-    resources: the cpus and gpus that the file sets.
     budget_s, grace_s: in seconds, None for no limit.
-    allowed_code: modules that the command line allows the file to use, wherever they are. Not part of the file.
     about: the first sentence of the comment at the beginning of the file, which describes the sweep.
-    program: set for a custom trainer. variants, overrides and axes then contain its settings, such as ``lr=1e-5``,
-        with all values as text.
     """
 
-    source: str
-    name: str
-    variants: Mapping[str, tuple[str, ...]]
-    seeds: tuple[int, ...]
-    scale: str = "tiny"
-    overrides: tuple[str, ...] = ()
-    axes: Axes = field(default_factory=dict)
-    own_axes: Mapping[str, Axes] = field(default_factory=dict, kw_only=True)
-    resources: Mapping[str, float] = field(default_factory=dict)
     concurrency: int | None = None
-    stop: StopRules = field(default_factory=StopRules)
     budget_s: float | None = None
     grace_s: float | None = None
     retries: int = DEFAULT_RETRIES
     priority: tuple[str, ...] = ()
     price: GpuPrice | None = None
     notify: str | None = None
-    allowed_code: tuple[str, ...] = ()
     about: str = ""
-    program: ProgramConfig | None = None
-    is_tuning: bool = field(default=False, kw_only=True)  # the axes are the grid of `minrl tune`
     tuned: TuningRecord | None = None
     # Set by `minrl tune`: the values of the axes at which a variant is the trunk or teacher of others.
     held: Mapping[str, Mapping[str, Scalar]] = field(default_factory=dict, kw_only=True)
@@ -112,29 +86,8 @@ class SweepSpec:
     edit_notes: tuple[str, ...] = field(default=(), kw_only=True)
 
     @property
-    def folder(self) -> Path:
-        """The folder with the modules and scripts that it names: that of its file, unless it is built in."""
-        return _find_code_folder(Path(self.source))
-
-    @property
-    def is_built_in(self) -> bool:
-        return self.folder == SPECS_DIR
-
-    @property
-    def resource_overrides(self) -> list[str]:
-        return [f"resources.{name}={number}" for name, number in self.resources.items()]
-
-    @property
-    def all_axes(self) -> Axes:
-        """Each axis of any variant, with all of its values."""
-        merged = dict(self.axes)
-        for key, values in (axis for variant in self.variants for axis in self.own_axes.get(variant, {}).items()):
-            merged[key] = tuple(dict.fromkeys([*merged.get(key, ()), *values]))
-        return merged
-
-    def get_variant_axes(self, variant: str) -> Axes:
-        """The shared axes and the variant's own. `sweeps.planning.axes` leaves out those that it does not use."""
-        return {**self.axes, **self.own_axes.get(variant, {})}
+    def trainer(self) -> Trainer:
+        return get_trainer(self.program)
 
     def axes_to_dict(self) -> dict[str, Any]:
         """The key ``axes``, as the sweep file and plan.json store it."""
@@ -155,12 +108,6 @@ class SweepSpec:
         own_axes = {label: _parse_axes(axes) for label, axes in own.items()}
         return replace(self, axes=_parse_axes(shared), own_axes=own_axes)
 
-    def list_trial_overrides(self, variant: str, axes: Mapping[str, Scalar]) -> list[str]:
-        """The overrides of a variant at these values of the axes, for minrl's trainer. Later ones win."""
-        shared = [f"scale={self.scale}", *self.overrides, *self.resource_overrides, *self.stop.settings]
-        overrides = [*shared, *self.variants[variant], *itertools.starmap(format_override, axes.items())]
-        return [*overrides, *list_checker_task_overrides(overrides)] if self._uses_answer_checker else overrides
-
     def keep_variants(self, labels: Collection[str]) -> SweepSpec:
         """The sweep with only these variants. They keep the task that they have among all."""
         kept = replace(self, variants={label: value for label, value in self.variants.items() if label in labels})
@@ -172,17 +119,6 @@ class SweepSpec:
             for label, overrides in kept.variants.items()
         }
         return replace(kept, variants=variants)
-
-    @cached_property
-    def _uses_answer_checker(self) -> bool:
-        """Whether a trial has no reward function. Its task is then that of all, so that all get the same prompts."""
-        trials = []
-        for variant, overrides in self.variants.items():
-            axis = [
-                [format_override(REWARD_KEY, value)] for value in self.get_variant_axes(variant).get(REWARD_KEY, ())
-            ]
-            trials += [[*self.overrides, *overrides, *value] for value in axis or [[]]]
-        return not all(map(has_reward_function, trials))
 
     def list_needed_variants(self, labels: Iterable[str]) -> set[str]:
         """These variants, and those that their settings name, as in ``trainer.start_from=grpo@20``."""
@@ -209,11 +145,6 @@ class SweepSpec:
         ]
         axis_values = [value for key in CUSTOM_CODE_KEYS for value in self.all_axes.get(key, ())]
         return [name for value in (*override_values, *axis_values) for name in split_function_names(str(value))]
-
-
-def _find_code_folder(sweep_file: Path) -> Path:
-    """Built-in sweeps share one folder of code. Their trials record its paths, so moving a script counts as an edit."""
-    return SPECS_DIR if sweep_file.parent == SIDE_STUDIES_DIR else sweep_file.parent
 
 
 def list_built_in_files() -> dict[str, Path]:
@@ -304,7 +235,7 @@ def _build_spec(content: Any, source: str) -> SweepSpec:
     if isinstance(content, dict) and {"command", "variants"} <= content.keys():
         content = {**content, **parse_command_settings(read_yaml(Path(source), as_text=True))}
     check_schema(content, SWEEP_SCHEMA)
-    program = parse_program_config(content, _find_code_folder(Path(source)))
+    program = parse_program_config(content, find_code_folder(Path(source)))
     return SweepSpec(
         source=source,
         name=parse_sweep_name(content["name"]),

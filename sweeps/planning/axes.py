@@ -13,7 +13,8 @@ from minrl.config.preset_files import PRESET_GROUPS
 from minrl.config.schema import REWARD_SETTINGS
 from minrl.config.unused_settings import is_setting_unused
 from minrl.core.errors import ConfigError
-from minrl.sweeps.file.spec import Scalar, SweepSpec
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.grid.sweep_grid import Scalar
 from minrl.trainer.custom_code.parameter_defaults import may_take_parameter
 from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
 

@@ -5,33 +5,29 @@ import, so it needs no repository and no commit. `list_code_files` is the one fi
 """
 
 import os
-import sys
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
 
 from minrl.config import TrialConfig
 from minrl.core.code_copy import (
-    CodeCopy,
     find_copied_source,
-    import_from_copy,
     normalize_code_path,
-    read_from_copy,
     read_source,
 )
 from minrl.core.file_hashes import hash_files
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated
 from minrl.records.copy_rules import find_private_files, find_secret_files
-from minrl.sweeps.planning.command_files import find_files_of_all_commands, is_code
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.custom_code.dependencies import modules_loaded_from
+from minrl.sweeps.trainers.custom.command_files import find_files_of_all_commands, is_code
 from minrl.trainer.custom_code.frozen_code import list_both_paths, list_module_files, list_modules_and_scripts
 from minrl.trainer.custom_code.loading import get_code_search_folder
 from minrl.trainer.custom_code.trial_hashes import is_site_packages_or_stdlib
-from minrl.trainer.recording.input_hashes import clear_code_caches, hash_trial_data, hash_trial_modules
+from minrl.trainer.recording.code_copies import run_from_copy
+from minrl.trainer.recording.input_hashes import hash_trial_data, hash_trial_modules
 
 
 def attach_code(trials: Sequence[PlannedTrial], sweep_file: Path, has_storage: bool) -> list[PlannedTrial]:
@@ -101,38 +97,6 @@ def list_copied_files(config: TrialConfig, variant: str) -> list[Path]:
     return list_modules_and_scripts(config) if config.program.command is None else list_code_files(config, variant)
 
 
-@contextmanager
-def hash_from_copy(code: CodeCopy) -> Iterator[None]:
-    """Computes ids and hashes from `code` within the block, and runs none of it."""
-    clear_code_caches()
-    try:
-        with read_from_copy(code):
-            yield
-    finally:
-        clear_code_caches()
-
-
-@contextmanager
-def run_from_copy(code: CodeCopy) -> Iterator[None]:
-    """Hashes and runs `code` within the block. Modules that were imported from its files return afterwards."""
-    if not code:
-        yield
-        return
-    earlier_modules = modules_loaded_from(map(Path, code))
-    _forget_modules(code)
-    try:
-        with hash_from_copy(code), import_from_copy(code):
-            yield
-    finally:
-        _forget_modules(code)
-        sys.modules.update(earlier_modules)
-
-
 def use_kept_code(trial: PlannedTrial) -> AbstractContextManager[None]:
     """`run_from_copy` for a trial that stays on the code of an earlier submission."""
     return nullcontext() if trial.kept_from is None else run_from_copy(trial.code)
-
-
-def _forget_modules(code: CodeCopy) -> None:
-    for name in modules_loaded_from(map(Path, code)):
-        del sys.modules[name]

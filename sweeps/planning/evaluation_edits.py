@@ -18,8 +18,8 @@ from minrl.core.file_hashes import hash_json
 from minrl.core.masking import mask_for_name
 from minrl.core.values import pluralize
 from minrl.records.plan import Plan
-from minrl.sweeps.file.overrides import format_override, format_override_value
 from minrl.sweeps.file.spec import MAX_LABEL_LENGTH, SweepSpec
+from minrl.sweeps.grid.overrides import format_override, format_override_value
 from minrl.sweeps.planning.evaluations import open_task
 from minrl.sweeps.planning.history import SweepHistory
 from minrl.sweeps.planning.ledger import TrialRow, TrialState

@@ -10,12 +10,13 @@ from minrl.core.errors import ConfigError
 from minrl.sweeps.file.changes import select_variants
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.choices import PlanChoices
-from minrl.sweeps.planning.code import attach_code, run_from_copy
+from minrl.sweeps.planning.code import attach_code
 from minrl.sweeps.planning.history import SweepHistory, read_history
 from minrl.sweeps.planning.kept_code import KeptCode, find_kept_code
 from minrl.sweeps.planning.recorded_settings import apply_recorded_settings
 from minrl.sweeps.planning.submitted_sweep import plan_resumed_trials
 from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials, list_all_seeds
+from minrl.trainer.recording.code_copies import run_from_copy
 from minrl.trainer.recording.input_hashes import clear_code_caches
 
 

@@ -15,15 +15,9 @@ from minrl.core.machine_check import format_bytes
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import pluralize
 from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
-from minrl.sweeps.file.spec import (
-    SPECS_DIR,
-    SweepSpec,
-    list_built_in_files,
-    list_built_in_sweeps,
-    load_spec,
-    parse_sweep_name,
-)
+from minrl.sweeps.file.spec import SweepSpec, list_built_in_files, list_built_in_sweeps, load_spec, parse_sweep_name
 from minrl.sweeps.file.writing import format_commented_sweep, write_new_sweep_file
+from minrl.sweeps.grid.sweep_grid import SPECS_DIR
 from minrl.sweeps.planning.estimate.needs import print_warning
 from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, forecast_sweep_totals
 from minrl.sweeps.planning.main_settings import describe_main_settings

@@ -24,11 +24,16 @@ from minrl.core.values import format_scalar
 from minrl.records.file_changes import FileChanges, read_watched_files
 from minrl.records.origin import read_origin
 from minrl.sweeps.planning.code import list_copied_files, use_kept_code
-from minrl.sweeps.planning.command_files import LABEL_INPUT, describe_label, list_changed_inputs, read_command_inputs
 from minrl.sweeps.planning.edits import ProjectEdits
 from minrl.sweeps.planning.history import StoredTrial
 from minrl.sweeps.planning.submissions import load_code
 from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.sweeps.trainers.custom.command_files import (
+    LABEL_INPUT,
+    describe_label,
+    list_changed_inputs,
+    read_command_inputs,
+)
 from minrl.trainer.custom_code.loading import list_reward_and_tool_names
 from minrl.trainer.custom_code.task_loading import modules_named_in_task_params
 from minrl.trainer.custom_code.trial_hashes import list_tool_docstrings

@@ -15,8 +15,9 @@ from minrl.core.seeds import parse_seeds
 from minrl.records.directory import TrialIdentity
 from minrl.records.plan import EMPTY_PLAN, Scheduling
 from minrl.sweeps.file.changes import ALL_TRIALS, NO_CHANGES, SweepChanges, TrialSelection, select_variants
-from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, list_built_in_files, load_spec
-from minrl.sweeps.file.values import parse_tuning_record
+from minrl.sweeps.file.spec import SweepSpec, list_built_in_files, load_spec
+from minrl.sweeps.grid.sweep_grid import SPECS_DIR
+from minrl.sweeps.grid.values import parse_tuning_record
 from minrl.sweeps.planning.evaluations import list_evaluated_configs, read_planned_evaluations
 from minrl.sweeps.planning.kept_code import list_unallowed_files
 from minrl.sweeps.planning.plan_settings import read_planned_configs, read_planned_inputs, with_seeds

@@ -30,11 +30,10 @@ from minrl.records.plan import EMPTY_PLAN, Plan, PlanEntry
 from minrl.records.plan import PLAN_FILE as PLAN_FILE
 from minrl.records.plan import read_plan as read_plan
 from minrl.records.plan import write_plan as write_plan
-from minrl.sweeps.file.command import format_command_setting
-from minrl.sweeps.file.overrides import format_override as format_override
-from minrl.sweeps.file.spec import Scalar, SweepSpec
-from minrl.sweeps.file.values import MAX_TRIALS
-from minrl.sweeps.planning import commands as external
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.grid.overrides import format_override as format_override
+from minrl.sweeps.grid.sweep_grid import Scalar
+from minrl.sweeps.grid.values import MAX_TRIALS
 from minrl.sweeps.planning.axes import list_axis_values
 from minrl.sweeps.planning.shared_evaluation import (
     check_shared_evaluation_limits,
@@ -42,6 +41,10 @@ from minrl.sweeps.planning.shared_evaluation import (
     with_evaluation_temperature,
 )
 from minrl.sweeps.planning.variant_conflicts import check_axes_keep_own_settings, check_presets_kept
+from minrl.sweeps.trainers.custom import commands as external
+from minrl.sweeps.trainers.custom.file_keys import format_command_setting
+from minrl.sweeps.trainers.interface import Trainer
+from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
 from minrl.trainer.evaluation.named import NamedEvaluation
 from minrl.trainer.recording.recipes import Recipe, SettingRules, build_recipe
@@ -85,6 +88,10 @@ class PlannedTrial:
     evaluations: tuple[NamedEvaluation, ...] = field(default=(), kw_only=True)
     submitted_directory: str = field(default="", kw_only=True, compare=False)
     replacement: Replacement | None = field(default=None, compare=False)
+
+    @property
+    def trainer(self) -> Trainer:
+        return get_trial_trainer(self.config)
 
     @cached_property
     def recipe(self) -> Recipe:

@@ -22,8 +22,9 @@ from minrl.config.reward_choice import needs_negative_rewards
 from minrl.core.errors import ConfigError
 from minrl.core.masking import mask_secrets
 from minrl.core.values import format_scalar
-from minrl.sweeps.file.overrides import format_override, format_override_value
-from minrl.sweeps.file.spec import Scalar, SweepSpec
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.grid.overrides import format_override, format_override_value
+from minrl.sweeps.grid.sweep_grid import Scalar
 
 # If any preset of a sweep changes one key of a row, the row also defines the other presets: Reinforce has no baseline,
 # and Dr. GRPO has no normalization, although these are the defaults.

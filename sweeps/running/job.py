@@ -6,22 +6,20 @@ import logging
 import os
 import stat
 import time
-from collections.abc import Callable, Generator, Mapping
-from contextlib import ExitStack, suppress
+from collections.abc import Mapping
+from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
-from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from minrl.config import ResourcesConfig, TrialConfig, needs_base_training
+from minrl.config import TrialConfig, needs_base_training
 from minrl.config.choices import EngineBackend, GeneratorBackend
 from minrl.config.trunks import NO_FORKS, ForkPlan, list_trunks_recursively
-from minrl.core.code_copy import CodeCopy, read_from_copy
-from minrl.core.errors import DamagedError, MachineError, NewProcessError, RankDiedError, ServiceError
-from minrl.core.garbage import freeze_imports
+from minrl.core.code_copy import CodeCopy
+from minrl.core.errors import MachineError, NewProcessError, RankDiedError, ServiceError
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.private_hash import use_mask_key
-from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord
 from minrl.records.log import LOG_FILE, redirect_output_to_log
 from minrl.records.place import TrialPlace, write_trial_place
 from minrl.records.reevaluation import list_missing_evaluations
@@ -30,10 +28,12 @@ from minrl.records.source import TrialSource, write_trial_source
 from minrl.records.stop_request import read_stop_request
 from minrl.records.tracking.parent import sync_sweep_to_mlflow
 from minrl.records.tracking.store import MlflowTarget
-from minrl.sweeps.planning.code import get_project_folder, run_from_copy
+from minrl.sweeps.planning.code import get_project_folder
 from minrl.sweeps.planning.submissions import choose_code_modes
 from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.storage.trial import SyncedTrialStorage, TrialStorage
+from minrl.sweeps.trainers.interface import Attempt, LauncherFactory, Progress, Trainer
+from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.custom_code.frozen_code import freeze_custom_code
 from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.custom_code.stop_signals import StopSignalInterrupt
@@ -42,9 +42,6 @@ from minrl.trainer.evaluation.named import NamedEvaluation
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX, check_inputs_unchanged
 from minrl.trainer.recording.resuming import has_more_steps
 from minrl.trainer.trial.gpus import RESERVED_VARIABLE, use_reserved_gpus
-
-if TYPE_CHECKING:  # it brings torch
-    from minrl.trainer.engines.distributed.launch import RankLauncher
 
 log = logging.getLogger(__name__)
 
@@ -98,6 +95,10 @@ class TrialJob:
         return self.key  # Tune names folders after it
 
     @property
+    def trainer(self) -> Trainer:
+        return get_trial_trainer(self.config)
+
+    @property
     def key(self) -> str:
         """The line that stops this job, but not the same trial of a later submission."""
         return f"{self.path.name} of {self.submission}" + (f", restart {self.restarts}" if self.restarts else "")
@@ -110,8 +111,10 @@ class TrialJob:
     def needs_new_process(self) -> bool:
         """Whether the next trial needs another process. This one keeps GPU memory, or the traces of custom code."""
         labels = [*self.inputs, *(label for evaluation in self.evaluations for label in evaluation.inputs)]
-        has_code = bool(self.code) or any(label.startswith(MODULE_PREFIX) for label in labels)
-        imports_code = has_code and self.config.program.command is None
+        configs = [self.config, *(trunk.config for trunk in list_trunks_recursively(self.config))]
+        imports_code = any(label.startswith(MODULE_PREFIX) for label in labels) or (
+            bool(self.code) and any(map(has_custom_code, configs))
+        )
         return bool(self.config.resources.gpus) or imports_code or self.leaves_after_trunk
 
     @property
@@ -138,16 +141,8 @@ def _keeps_models_in_memory(config: TrialConfig) -> bool:
     return uses_vllm or config.engine.backend is EngineBackend.deepspeed or config.resources.gpus > 0
 
 
-@cache
-def import_trainer() -> Callable[..., Generator[TrialStatus]]:
-    """Returns `trainer.trial.run.run_trial`. The first call takes seconds, mostly for PyTorch and transformers."""
-    with freeze_imports():
-        from minrl.trainer.trial.run import run_trial  # only in the trial's process, because the driver needs no torch
-    return run_trial
-
-
 class TrialRunner:
-    """Runs one job step by step, with `trainer.trial.run.run_trial` or with a custom trainer.
+    """Runs one job step by step, with its trainer.
 
     launcher: makes what starts the other ranks, from the trial's resources and its log; default: processes on this
     machine.
@@ -160,40 +155,32 @@ class TrialRunner:
     def __init__(
         self,
         job: TrialJob,
-        launcher: Callable[[ResourcesConfig, Path], RankLauncher] | None = None,
+        launcher: LauncherFactory | None = None,
         gives_way: bool = False,
     ) -> None:
         self._job = job
         self._is_ready = self._has_started = self.has_stepped = False
-        self._last_step: int | None = None
         self._storage = job.make_trial_storage()
         path = self._storage.path
         redirect_output_to_log(path / LOG_FILE)
         self._has_gpus = not job.devices or use_reserved_gpus(job.path, job.devices, path)
-        if job.gpus and not job.devices:  # a custom trainer may run minrl's commands
+        if job.gpus and not job.devices:  # the trial may run minrl's commands
             os.environ[RESERVED_VARIABLE] = "1"
         if job.cwd is not None and job.cwd.is_dir():
             os.chdir(job.cwd)
         self._code = ExitStack()
         self._masking = ExitStack()
         self._masking.enter_context(use_mask_key(job.mask_key))
-        self._code.enter_context(read_from_copy(job.code) if job.config.program.command else run_from_copy(job.code))
-        self._statuses: Generator[TrialStatus]
-        if job.config.program.command is not None:
-            from minrl.sweeps.other_trainers.run import run_custom_trainer  # only here, because it needs pandas
-
-            self._statuses = run_custom_trainer(job.config, job.identity, path, path / LOG_FILE, job.tracking)
-            return
+        self._code.enter_context(job.trainer.use_code(job.code))
         if job.code_folder is not None:
             set_code_search_folder(job.code_folder)
-        run_trial = import_trainer()  # load it now, while the base model may still be training
-        rank_launcher = launcher and launcher(job.config.resources, path / LOG_FILE)
-        arguments = (job.config, job.identity, path, self._storage.bases_dir, job.tracking, rank_launcher)
         leaves = job.leaves_after_trunk
         forks = job.forks._replace(leaves_after_trunk=leaves, leaves_while_waiting=leaves and gives_way)
-        self._statuses = self._train_and_evaluate(run_trial(*arguments, base=job.base, forks=forks))
+        bases_dir = self._storage.bases_dir
+        self._attempt = Attempt(job.config, job.identity, path, bases_dir, job.tracking, job.base, forks, launcher)
+        self._statuses = self._train_and_evaluate(job.trainer.train(self._attempt))
 
-    def _train_and_evaluate(self, training: Generator[TrialStatus]) -> Generator[TrialStatus]:
+    def _train_and_evaluate(self, training: Progress) -> Progress:
         """Runs the `training` unless the trial has finished it, and then the named evaluations that it lacks."""
         job, record = self._job, TrialRecord(self._storage.path)
         needs_training = not self._is_only_evaluated()
@@ -204,14 +191,12 @@ class TrialRunner:
             return
         if needs_training and job.config.resources.gpus:
             raise NewProcessError("the evaluations start in a new process, which has all of the GPU's memory")
-        from minrl.trainer.trial.named_evaluations import run_named_evaluations  # it brings torch
-
         evaluations = [named for named in job.evaluations if named.name in missing]
         if on_copy := [named for named in evaluations if not named.names_code]:
-            yield from run_named_evaluations(record.path, on_copy, self._storage.bases_dir)
+            yield from job.trainer.evaluate(self._attempt, on_copy)
         if on_files := [named for named in evaluations if named.names_code]:
             self._code.close()
-            yield from run_named_evaluations(record.path, on_files, self._storage.bases_dir)
+            yield from job.trainer.evaluate(self._attempt, on_files)
 
     def _is_only_evaluated(self) -> bool:
         """Whether the job has evaluations, and its trial has finished training."""
@@ -235,7 +220,8 @@ class TrialRunner:
                 raise MachineError("the reservation of its GPU is gone: run the sweep again")
             if not self._has_started:
                 self._start()
-            self._note_status(next(self._statuses))
+            if (status := next(self._statuses)) is not None:
+                self.has_stepped |= status.step > 0 or status.state is LifecycleState.done
         except StopIteration:
             self.close()
             return {"done": True}
@@ -248,11 +234,9 @@ class TrialRunner:
             self.close()
             return {"done": True, REQUEUE_KEY: True}
         except (RankDiedError, ServiceError) as error:
-            self._note_logged_steps()
             log.exception("a rank of the trial is gone" if isinstance(error, RankDiedError) else "a service is gone")
             raise
         except Exception as error:
-            self._note_logged_steps()
             log.exception("the trial failed")
             if self._job.tracking is not None and (record := TrialRecord(self._storage.path)).exists:
                 with warn_on_error("the traceback for MLflow"):
@@ -271,19 +255,6 @@ class TrialRunner:
             if time.monotonic() > deadline:
                 raise RankDiedError("its process received a stop signal, but the sweep did not")
             time.sleep(0.1)
-
-    def _note_status(self, status: TrialStatus) -> None:
-        """A custom trainer's first status has the step of earlier attempts. The built-in one's follows a step."""
-        is_new = self._job.config.program.command is None or self._last_step not in (None, status.step)
-        self.has_stepped |= (is_new and status.step > 0) or status.state is LifecycleState.done
-        self._last_step = status.step
-
-    def _note_logged_steps(self) -> None:
-        """A custom trainer may have logged steps just before it failed."""
-        if self._job.config.program.command is not None and self._last_step is not None:
-            with suppress(DamagedError, OSError):
-                if (status := TrialRecord(self._storage.path).status()) is not None:
-                    self._note_status(status)
 
     def _start(self) -> None:
         """Checks that the data are still those of the submission, and records the trial's place and source."""

@@ -21,11 +21,11 @@ from minrl.records.hidden_edits import find_hidden_edits
 from minrl.records.origin import Origin
 from minrl.records.tracking.sending import MAX_PARAM_LENGTH
 from minrl.records.upgrade import find_outdated_reason
-from minrl.sweeps.planning.command_files import describe_label
 from minrl.sweeps.planning.edits import has_present_inputs
 from minrl.sweeps.planning.plan_settings import read_planned_configs, read_planned_inputs, with_seeds
 from minrl.sweeps.planning.sameness import list_reuse_obstacles
 from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.sweeps.trainers.custom.command_files import describe_label
 from minrl.trainer.recording.recipes import Recipe
 
 

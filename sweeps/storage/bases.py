@@ -19,10 +19,10 @@ from minrl.core.host import available_cores
 from minrl.core.nonfatal import protect_output
 from minrl.core.signals import STOP_SIGNALS
 from minrl.core.values import pluralize
-from minrl.sweeps.planning.code import run_from_copy
 from minrl.sweeps.planning.trials import PlannedTrial, collect_base_model_configs
 from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.custom_code.stop_signals import StopSignalInterrupt, record_stop_signal
+from minrl.trainer.recording.code_copies import run_from_copy
 
 POLL_S = 0.2
 DRIVER_STOP_WAIT_S = 10.0  # after a signal to all processes, the driver ends the training within this time

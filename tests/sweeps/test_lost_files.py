@@ -104,8 +104,8 @@ def sweep(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mo
     if request.param == "built-in":
         shutil.copytree(request.getfixturevalue("bases"), folder / "runs" / ".bases")
     train_here(monkeypatch)
-    monkeypatch.setattr("minrl.sweeps.other_trainers.run.POLL_S", 0.01)
-    monkeypatch.setattr("minrl.sweeps.other_trainers.run.READ_EVERY_S", 0.01)
+    monkeypatch.setattr("minrl.sweeps.trainers.custom.run.POLL_S", 0.01)
+    monkeypatch.setattr("minrl.sweeps.trainers.custom.run.READ_EVERY_S", 0.01)
     monkeypatch.setattr("minrl.sweeps.running.job.redirect_output_to_log", _touch)
     monkeypatch.setattr("minrl.sweeps.running.ending.describe_sweep", lambda *_: None)
     steps, take_step = [], trial_run._take_step

@@ -21,7 +21,7 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.masking import MASK, mask_secrets
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.other_trainers.consent import confirm_command
+from minrl.sweeps.trainers.custom.consent import confirm_command
 from tests.sweeps.conftest import SECOND_LONG, start_minrl
 
 MARK = "Zq9"  # in each invented key

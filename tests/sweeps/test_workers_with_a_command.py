@@ -37,7 +37,7 @@ Start = Callable[..., Started]
 @pytest.fixture
 def write_commands(tmp_path: Path, write_spec: Callable[..., Path]) -> Callable[..., Path]:
     """Writes a sweep file with this command."""
-    shutil.copy(ROOT / "tests" / "sweeps" / "other_trainers" / "trainer.py", tmp_path / "theirs.py")
+    shutil.copy(ROOT / "tests" / "sweeps" / "trainers" / "trainer.py", tmp_path / "theirs.py")
 
     def write(command: str, **changed: object) -> Path:
         return write_spec(command=command, metrics="jsonl", overrides=None, concurrency=None, **changed)

@@ -89,7 +89,7 @@ class BasesHere(NoBases):
     """The same for trials that are trained: the bases are made first, in this process."""
 
     def add(self, trial, code_folder=None, devices=()) -> None:
-        from minrl.sweeps.planning.code import run_from_copy
+        from minrl.trainer.recording.code_copies import run_from_copy
         from minrl.trainer.trial.base_models.ensure import ensure_base_model  # here, for it brings PyTorch
 
         if needs_base_training(trial.config.model) and not (self.bases_dir / trial.base).is_dir():

@@ -13,7 +13,7 @@ from minrl.core.terminal import escape_unprintable
 from minrl.extras.audit import minrl_probe
 from minrl.extras.audit.model import write_probe_model
 from minrl.extras.audit.recording import ProbeEvent, read_events, select_events
-from minrl.sweeps.other_trainers.process import start_guarded_command
+from minrl.sweeps.trainers.custom.process import start_guarded_command
 
 PROBE_ENV_VARS = {
     "WANDB_MODE": "disabled",  # the probe's run does not belong among the user's

@@ -9,7 +9,7 @@ from minrl.core.durations import format_duration
 from minrl.core.machine_check import format_bytes
 from minrl.core.values import pluralize
 from minrl.extras.rehearsal.results import Rehearsal, RehearsedTrial
-from minrl.sweeps.file.values import GpuPrice
+from minrl.sweeps.grid.values import GpuPrice
 from minrl.sweeps.planning.estimate.needs import print_warning
 from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, SweepTotals
 

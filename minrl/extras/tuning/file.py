@@ -13,7 +13,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.outputs import has_edits, write_output
 from minrl.core.values import read_yaml
 from minrl.sweeps.file.spec import SweepSpec, list_built_in_modules
-from minrl.sweeps.file.values import TuningRecord
+from minrl.sweeps.grid.values import TuningRecord
 
 
 def choose_tuned_file_path(spec: SweepSpec) -> Path:

@@ -12,7 +12,7 @@ from minrl.analysis.compare.best_values import extend_axis
 from minrl.analysis.runs.axis_rules import are_numbers
 from minrl.core.errors import ConfigError
 from minrl.core.values import parse_scalar
-from minrl.sweeps.file.spec import Scalar
+from minrl.sweeps.grid.sweep_grid import Scalar
 
 MAX_ADDED_VALUES = 2  # values beyond each end of the given ones
 

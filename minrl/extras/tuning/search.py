@@ -35,13 +35,14 @@ from minrl.extras.tuning.stages import (
     find_parent_variants,
 )
 from minrl.records.plan import EMPTY_PLAN
-from minrl.sweeps.file.command import format_command_setting
-from minrl.sweeps.file.spec import Scalar, SweepSpec
-from minrl.sweeps.file.values import TuningRecord
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.grid.sweep_grid import Scalar
+from minrl.sweeps.grid.values import TuningRecord
 from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
 from minrl.sweeps.planning.trials import expand_to_trials, format_override, read_plan
 from minrl.sweeps.run import submit_sweep
 from minrl.sweeps.running.submission import Submission
+from minrl.sweeps.trainers.custom.file_keys import format_command_setting
 
 DEFAULT_LR_GRID: Mapping[str, tuple[Scalar, ...]] = {"optim.lr_scale": (0.333, 1.0, 3.0)}  # factors of the file's value
 COST_METRICS = {"generated_tokens": keys.PERF_GENERATED_TOKENS, "training_seconds": keys.PERF_WALL_TIME}

@@ -16,7 +16,7 @@ from minrl.config.preset_files import list_presets
 from minrl.core.durations import format_duration
 from minrl.core.gpus import read_visible_gpus
 from minrl.core.values import pluralize
-from minrl.sweeps.file.values import GpuPrice
+from minrl.sweeps.grid.values import GpuPrice
 from minrl.sweeps.planning.estimate.duration import compute_makespan
 from minrl.sweeps.planning.estimate.needs import (
     describe_disk_needs,

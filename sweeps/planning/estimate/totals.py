@@ -7,7 +7,7 @@ from pathlib import Path
 from minrl.config import TrialConfig
 from minrl.config.base_evaluation import base_evaluation_settings
 from minrl.core.durations import format_duration
-from minrl.sweeps.file.values import GpuPrice
+from minrl.sweeps.grid.values import GpuPrice
 from minrl.sweeps.planning.estimate.duration import find_measured_speed
 from minrl.sweeps.planning.estimate.needs import (
     count_expected_heldout,

@@ -20,8 +20,8 @@ from minrl.records.copy_rules import find_private_files, find_secret_files
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.axes import list_axis_values
 from minrl.sweeps.planning.code import list_copied_files
-from minrl.sweeps.planning.command_files import find_files_of_all_commands, is_code
 from minrl.sweeps.planning.trials import expand_to_trials, format_override
+from minrl.sweeps.trainers.custom.command_files import find_files_of_all_commands, is_code
 from minrl.trainer.custom_code.dependencies import find_module_dependencies
 from minrl.trainer.custom_code.loading import find_module_file, is_python_file_name
 from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed

@@ -8,7 +8,7 @@ from minrl.extras.tuning.file import choose_tuned_file_path, write_tuned_sweep_f
 from minrl.extras.tuning.grid import build_tuning_grid
 from minrl.extras.tuning.search import DEFAULT_LR_GRID, build_tuning_sweep
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
-from minrl.sweeps.file.values import TuningRecord
+from minrl.sweeps.grid.values import TuningRecord
 from minrl.sweeps.planning.trials import expand_to_trials
 
 SPEC = """

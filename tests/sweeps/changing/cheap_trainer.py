@@ -61,7 +61,7 @@ class Study:
         monkeypatch.setattr("minrl.sweeps.ray_tune.tuner.run_jobs", self._run_jobs)
         monkeypatch.setattr("minrl.sweeps.storage.trial.wait_for_base_model", lambda *_: True)
         monkeypatch.setattr("minrl.sweeps.running.job.redirect_output_to_log", lambda path: None)
-        monkeypatch.setattr("minrl.sweeps.running.job.import_trainer", lambda: self._train)
+        monkeypatch.setattr("minrl.sweeps.trainers.built_in.trainer.import_trainer", lambda: self._train)
         monkeypatch.setattr("minrl.sweeps.running.ending.describe_sweep", lambda *_: None)
         monkeypatch.setattr("minrl.sweeps.running.ending.print_sweep_summary", lambda *_, **__: None)
 

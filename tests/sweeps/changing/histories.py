@@ -82,7 +82,7 @@ class EditedProject(Study):
     def __init__(self, folder, monkeypatch, has_custom_trainer, choose):
         super().__init__(folder / "project", monkeypatch)
         self.environment |= {"XDG_CACHE_HOME": str(folder / "cache"), "PYTHONDONTWRITEBYTECODE": "1"}
-        monkeypatch.setattr("minrl.sweeps.other_trainers.run.POLL_S", 0.02)
+        monkeypatch.setattr("minrl.sweeps.trainers.custom.run.POLL_S", 0.02)
         self.has_custom_trainer, self.state = has_custom_trainer, ProjectState()
         self.parameter, self.data_folder, self.data_file = choose(PARAMETERS), choose(DATA_FOLDERS), choose(DATA_FILES)
         self.folder.mkdir(parents=True)

@@ -19,7 +19,7 @@ class ShellStudy(Study):
         self.command, self.seeds = COMMAND, [0]
         self.variants = {"low": {"level": 30}, "high": {"level": 60}}
         self.keys, self.mode = {}, 0o644
-        monkeypatch.setattr("minrl.sweeps.other_trainers.run.POLL_S", 0.02)
+        monkeypatch.setattr("minrl.sweeps.trainers.custom.run.POLL_S", 0.02)
         monkeypatch.setattr("minrl.sweeps.running.job.redirect_output_to_log", _create_file)
         self.write({"train.sh": TRAIN, "conf.yaml": "submitted"})
 

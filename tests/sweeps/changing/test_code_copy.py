@@ -7,8 +7,9 @@ import pytest
 
 from minrl.config import ProgramConfig, TrialConfig
 from minrl.config.compose import compose
-from minrl.sweeps.planning.code import list_code_files, run_from_copy
+from minrl.sweeps.planning.code import list_code_files
 from minrl.trainer.custom_code.loading import import_custom_object
+from minrl.trainer.recording.code_copies import run_from_copy
 from minrl.trainer.recording.trial_ids import compute_trial_id
 from tests.in_process import own_modules
 

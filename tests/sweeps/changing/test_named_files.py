@@ -170,7 +170,7 @@ def test_an_edit_of_a_private_module_fails_the_waiting_trials(tmp_path, monkeypa
         study.ideas["second"] = 7
         study.save()
 
-    monkeypatch.setattr("minrl.sweeps.running.job.import_trainer", lambda: edit_after_training)
+    monkeypatch.setattr("minrl.sweeps.trainers.built_in.trainer.import_trainer", lambda: edit_after_training)
     study.submit(codes=(1,))
     assert "module ideas" in caplog.text
     assert [value for value, *_ in study.finished] == [1]

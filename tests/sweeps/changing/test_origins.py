@@ -12,8 +12,8 @@ from mlflow import MlflowClient
 from minrl import open_study
 from minrl.core import keys
 from minrl.records.origin import read_origin
-from minrl.sweeps.other_trainers import command_origin
 from minrl.sweeps.progress.conclusion import print_sweep_summary
+from minrl.sweeps.trainers.custom import command_origin
 from minrl.trainer.recording import origin_recorder
 from tests.mock_gpus import MockGpus
 from tests.sweeps.changing.project import CONFIG, DATA, PACKAGE, UNUSED, Project

@@ -8,9 +8,9 @@ import yaml
 from minrl.config import TrialConfig
 from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
-from minrl.sweeps.file.overrides import format_override_value
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.file.writing import SweepDumper
+from minrl.sweeps.grid.overrides import format_override_value
 
 KEY = "task.reward_params.x"
 

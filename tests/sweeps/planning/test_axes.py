@@ -9,7 +9,7 @@ import pytest
 from minrl.config.trunks import list_trunks_recursively
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import SweepSpec, load_spec, parse_spec
-from minrl.sweeps.file.values import TuningRecord
+from minrl.sweeps.grid.values import TuningRecord
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.planning.trials import build_plan, expand_to_trials
 

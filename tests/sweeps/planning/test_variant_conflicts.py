@@ -8,8 +8,8 @@ import pytest
 from minrl.config.compose import compose, flatten_config
 from minrl.config.preset_files import list_presets, precompose_algorithms
 from minrl.core.errors import ConfigError
-from minrl.sweeps.file.overrides import format_override
 from minrl.sweeps.file.spec import load_spec, parse_spec
+from minrl.sweeps.grid.overrides import format_override
 from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.sweeps.planning.variant_conflicts import check_presets_kept
 from tests.sweeps.conftest import WriteSpec

@@ -15,7 +15,7 @@ def test_the_evaluation_of_the_base_model_is_no_step(steps, has_stepped, write_s
         yield from (TrialStatus(LifecycleState.running, step, 9, 0.0, 0.0, 1, "node") for step in steps)
         raise RuntimeError("no memory")
 
-    monkeypatch.setattr(job_module, "import_trainer", lambda: run_trial)
+    monkeypatch.setattr("minrl.sweeps.trainers.built_in.trainer.import_trainer", lambda: run_trial)
     monkeypatch.setattr(job_module, "redirect_output_to_log", lambda path: None)
     monkeypatch.setattr(job_module, "check_inputs_unchanged", lambda config, inputs: None)
     trial = expand_to_trials(load_spec(write_spec()), missing=[])[0]

@@ -97,7 +97,7 @@ def test_a_restored_trial_has_no_model(run, minrl, write_spec, archive):
 
 def test_trials_of_a_custom_trainer_are_reused(run, tmp_path, trained_here):
     """Here the trial has no log file. The pause lets minrl look for it while the command runs."""
-    shutil.copy(Path(__file__).parents[1] / "other_trainers" / "trainer.py", tmp_path)
+    shutil.copy(Path(__file__).parents[1] / "trainers" / "trainer.py", tmp_path)
     spec = tmp_path / "mine.yaml"
     spec.write_text(
         "name: mine\ncommand: sleep 1; python trainer.py --seed {seed} --out {dir} --bonus {bonus}\nmetrics: jsonl\n"

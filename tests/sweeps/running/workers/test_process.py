@@ -11,9 +11,9 @@ import pytest
 
 from minrl.config import ProgramConfig
 from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord
-from minrl.sweeps.planning.commands import build_configs_by_seed
 from minrl.sweeps.running.job import TrialJob
 from minrl.sweeps.running.workers.process import PROCESS_DIED_MESSAGE, TrialProcess, TrialProcessResult
+from minrl.sweeps.trainers.custom.commands import build_configs_by_seed
 from minrl.trainer.recording.input_hashes import hash_trial_inputs
 
 pytestmark = pytest.mark.long

@@ -24,8 +24,8 @@ from minrl.core.file_versions import (
 )
 from minrl.records.directory import TrialRecord
 from minrl.records.origin import ABSENT, UNKNOWN_VERSION, Origin, read_origin, start_histories, write_origin
-from minrl.sweeps.other_trainers.open_calls import create_report, has_kernel_support
-from minrl.sweeps.planning.command_files import list_command_files, list_command_paths
+from minrl.sweeps.trainers.custom.command_files import list_command_files, list_command_paths
+from minrl.sweeps.trainers.custom.open_calls import create_report, has_kernel_support
 from minrl.trainer.recording.origin_recorder import (
     LIBRARIES,
     describe_gpu,

@@ -32,16 +32,16 @@ from minrl.records.system_metrics import record_system_metrics
 from minrl.records.tracking.background import BackgroundMirror
 from minrl.records.tracking.mirror import MlflowMirror
 from minrl.records.tracking.store import MlflowTarget
-from minrl.sweeps.other_trainers.command_origin import CommandOrigin
-from minrl.sweeps.other_trainers.logs import MetricsByStep, TrainerLogReader, merge_resumed_metrics
-from minrl.sweeps.other_trainers.named_files import NamedFiles, StandInError
-from minrl.sweeps.other_trainers.process import RunningCommand, start_trial_command, wait_for_previous_attempt
-from minrl.sweeps.other_trainers.results import record_evaluation_results
-from minrl.sweeps.planning.command_files import (
+from minrl.sweeps.trainers.custom.command_files import (
     describe_command_inputs,
     record_input_files,
 )
-from minrl.sweeps.planning.commands import OUTPUT_DIR, format_training_command, hash_evaluate_command
+from minrl.sweeps.trainers.custom.command_origin import CommandOrigin
+from minrl.sweeps.trainers.custom.commands import OUTPUT_DIR, format_training_command, hash_evaluate_command
+from minrl.sweeps.trainers.custom.logs import MetricsByStep, TrainerLogReader, merge_resumed_metrics
+from minrl.sweeps.trainers.custom.named_files import NamedFiles, StandInError
+from minrl.sweeps.trainers.custom.process import RunningCommand, start_trial_command, wait_for_previous_attempt
+from minrl.sweeps.trainers.custom.results import record_evaluation_results
 from minrl.trainer.recording.environment import collect_environment
 from minrl.trainer.trial.early_stopping import EarlyStop, find_early_stop
 

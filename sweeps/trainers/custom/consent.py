@@ -13,15 +13,15 @@ from minrl.core.file_hashes import hash_json
 from minrl.core.files import write_atomically
 from minrl.core.masking import find_secrets, mask_secrets
 from minrl.core.terminal import escape_unprintable
-from minrl.sweeps.file.command import format_command_setting
-from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.grid.sweep_grid import SweepGrid
+from minrl.sweeps.trainers.custom.file_keys import format_command_setting
 from minrl.trainer.custom_code.approved_hashes import ALLOWED_CODE_FILE, read_json_or_empty
 from minrl.trainer.recording.content_hashes import command_fingerprint
 
 ALLOW_COMMAND = "--allow-command"
 
 
-def require_command_consent(spec: SweepSpec, runs_dir: Path, allowed: bool) -> None:
+def require_command_consent(spec: SweepGrid, runs_dir: Path, allowed: bool) -> None:
     """Shows the command and asks the user, if there is a terminal. Raises `ConfigError` without consent.
 
     The runs folder stores the answer for this command with the same files, and the same values where they choose code.
@@ -44,7 +44,7 @@ def require_command_consent(spec: SweepSpec, runs_dir: Path, allowed: bool) -> N
     )
 
 
-def confirm_command(spec: SweepSpec) -> None:
+def confirm_command(spec: SweepGrid) -> None:
     """Shows the command and asks. Raises `ConfigError` unless the answer is yes."""
     source, program = spec.source, spec.program
     assert program is not None
@@ -68,7 +68,7 @@ def _format_for_consent(command: str) -> str:
     return escape_unprintable(mask_secrets(command) if are_plain else command)
 
 
-def _list_executable_settings(spec: SweepSpec) -> list[str]:
+def _list_executable_settings(spec: SweepGrid) -> list[str]:
     """The settings that name a program or script, or that a second shell reads, such as ``launcher=torchrun``."""
     assert spec.program is not None
     commands = spec.program.command or "", spec.program.resume or "", spec.program.evaluate or ""

@@ -21,12 +21,12 @@ from minrl.records.reevaluation import read_final_metrics
 from minrl.records.repair import find_record_damage
 from minrl.records.tracking.store import MlflowTarget
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.other_trainers import guard, run
-from minrl.sweeps.other_trainers.run import run_custom_trainer
-from minrl.sweeps.planning.commands import format_training_command
 from minrl.sweeps.planning.ledger import read_trial_rows
 from minrl.sweeps.planning.trials import build_plan_entries, expand_to_trials
 from minrl.sweeps.running.submission import Submission, plan_sweep
+from minrl.sweeps.trainers.custom import guard, run
+from minrl.sweeps.trainers.custom.commands import format_training_command
+from minrl.sweeps.trainers.custom.run import run_custom_trainer
 from tests.mock_gpus import MockGpus
 
 pytestmark = pytest.mark.long  # these tests start programs

@@ -33,13 +33,13 @@ from minrl.records.file_changes import FileChanges, WatchedFile, WatchedFiles, r
 from minrl.records.owner import is_command_running
 from minrl.records.plan import find_plan_file
 from minrl.records.source import read_trial_source
-from minrl.sweeps.other_trainers.process import compile_mention
-from minrl.sweeps.planning.command_files import (
+from minrl.sweeps.trainers.custom.command_files import (
     find_named_files,
     hash_command_scripts,
     list_possible_files,
 )
-from minrl.sweeps.planning.commands import format_shell_command
+from minrl.sweeps.trainers.custom.commands import format_shell_command
+from minrl.sweeps.trainers.custom.process import compile_mention
 from minrl.trainer.recording.project_files import is_script
 
 _READS_OWN_NAME = re.compile(

@@ -13,9 +13,9 @@ from minrl.config.setting_warnings import list_setting_warnings
 from minrl.core import keys
 from minrl.records.directory import LifecycleState, TrialRecord
 from minrl.sweeps.file.spec import SPECS_DIR, find_sweep_file, load_spec
-from minrl.sweeps.other_trainers.run import run_custom_trainer
-from minrl.sweeps.planning.commands import format_training_command
 from minrl.sweeps.planning.trials import expand_to_trials
+from minrl.sweeps.trainers.custom.commands import format_training_command
+from minrl.sweeps.trainers.custom.run import run_custom_trainer
 
 MAIN = """
 import json, os, pathlib, sys

@@ -14,8 +14,8 @@ from minrl.analysis.runs.source import open_source
 from minrl.core.errors import ConfigError
 from minrl.records.directory import TrialRecord
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, load_spec
-from minrl.sweeps.other_trainers.consent import require_command_consent
 from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials, find_differing_settings
+from minrl.sweeps.trainers.custom.consent import require_command_consent
 from tests.config.test_external_trainer import odd_values
 from tests.in_process import run_minrl
 

@@ -17,7 +17,7 @@ from minrl.config.external_trainer import (
 )
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.values import UnquotedScalar, format_scalar, is_lossless_to_format, parse_scalar
-from minrl.sweeps.file.values import parse_duration
+from minrl.sweeps.grid.values import parse_duration
 
 LOG_FORMATS = ("trl", "verl", "mlflow", "tensorboard", "wandb", "jsonl", "table")
 CUSTOM_TRAINER_KEYS = ("resume", "evaluate", "metrics", "time_limit", "silence")

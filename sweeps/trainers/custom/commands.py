@@ -15,9 +15,9 @@ from minrl.config.external_trainer import (
 )
 from minrl.core.file_hashes import hash_files, hash_json
 from minrl.core.values import UnquotedScalar, format_scalar, is_lossless_to_format, parse_scalar, quote_if_reformatted
-from minrl.sweeps.file.command import NumberSetting, bind_command_values, format_command_setting
-from minrl.sweeps.file.values import StopRules
-from minrl.sweeps.planning.command_files import describe_label, find_named_files, hash_command_files
+from minrl.sweeps.grid.values import StopRules
+from minrl.sweeps.trainers.custom.command_files import describe_label, find_named_files, hash_command_files
+from minrl.sweeps.trainers.custom.file_keys import NumberSetting, bind_command_values, format_command_setting
 from minrl.trainer.recording.content_hashes import command_fingerprint
 from minrl.trainer.recording.recipes import Recipe, SettingRules
 

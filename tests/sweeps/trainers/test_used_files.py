@@ -13,8 +13,8 @@ from minrl.core.file_versions import read_file_version
 from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.records.origin import Origin, read_origin, start_histories
 from minrl.records.origin_differences import TrialOrigin, find_origin_differences
-from minrl.sweeps.other_trainers.command_origin import WATCH_VARIABLE, CommandOrigin
-from minrl.sweeps.other_trainers.process import start_guarded_command
+from minrl.sweeps.trainers.custom.command_origin import WATCH_VARIABLE, CommandOrigin
+from minrl.sweeps.trainers.custom.process import start_guarded_command
 from minrl.trainer.recording import used_files
 
 PYTHON = f"{sys.executable} -S"

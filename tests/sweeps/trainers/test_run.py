@@ -13,9 +13,9 @@ from minrl.config import TrialConfig
 from minrl.config.external_trainer import ProgramConfig
 from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord
 from minrl.records.stop_request import request_stop
-from minrl.sweeps.other_trainers import guard
-from minrl.sweeps.other_trainers.run import run_custom_trainer
-from minrl.sweeps.planning.commands import build_configs_by_seed
+from minrl.sweeps.trainers.custom import guard
+from minrl.sweeps.trainers.custom.commands import build_configs_by_seed
+from minrl.sweeps.trainers.custom.run import run_custom_trainer
 
 pytestmark = pytest.mark.long
 

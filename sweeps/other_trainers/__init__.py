@@ -1,1 +1,0 @@
-"""Runs other trainers than minrl's as trials."""
