@@ -364,6 +364,12 @@ class TrainerConfig:
     record_groups: int = field(default=4, metadata=OPERATIONAL)
     """Problems of each step whose training responses are saved in `groups/`; 0 saves none."""
 
+    @property
+    def start_step(self) -> int:
+        """The step after which the trial's own training begins."""
+        reference = parse_variant_at_step(self.start_from)
+        return 0 if reference is None else reference[1]
+
 
 @dataclass
 class TrialConfig:

@@ -87,8 +87,7 @@ def list_trunks_recursively(config: TrialConfig) -> list[Trunk]:
 def can_checkpoint_at(config: TrialConfig, step: int) -> bool:
     """Whether a trial can have a checkpoint after this step. Checkpoints hold no samples that were drawn ahead."""
     every = config.rollout.refresh_every
-    start = find_trunk_references(config).get(START_FROM_KEY, ("", 0))[1]
-    return every is not None and step % every == 0 and start < step <= config.trainer.steps
+    return every is not None and step % every == 0 and config.trainer.start_step < step <= config.trainer.steps
 
 
 def is_inherited_from_trunk(fork: TrialConfig, key: str) -> bool:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from pathlib import Path
 
+from minrl.config.trainings import TRAINING_SEPARATOR
 from minrl.core.code_copy import differs_from_file
 from minrl.core.masking import mask_secrets
 from minrl.core.seeds import format_seed_ranges
@@ -23,7 +24,7 @@ from minrl.sweeps.planning.sameness import read_stored_recipe
 from minrl.sweeps.planning.submissions import hash_code, read_submissions
 from minrl.sweeps.planning.trials import PlannedTrial, read_plan
 from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
-from minrl.trainer.recording.recipes import TRUNK_SEPARATOR, diff_settings
+from minrl.trainer.recording.recipes import diff_settings
 
 MAX_LISTED = 4  # variants, settings or files in one line
 KEEP_CODE_HINT = (
@@ -143,7 +144,7 @@ class PlanComparison:
 
 
 def _describe_setting_change(key: str, before: object, after: object) -> str:
-    if TRUNK_SEPARATOR in key:
+    if TRAINING_SEPARATOR in key:
         return "a variant that it needs changed"
     if key == "program.command":
         return "the command changed"

@@ -12,7 +12,7 @@ from pathlib import Path
 from rich.console import Console
 
 from minrl.config.external_trainer import list_command_placeholders
-from minrl.config.trunks import list_trunks_recursively
+from minrl.config.trainings import list_trainings
 from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import ConfigError, DamagedError, MachineError
 from minrl.core.slurm import read_current_attempt
@@ -428,7 +428,6 @@ def _describe_executed_code(trial: PlannedTrial) -> tuple[object, ...]:
     commands = [program.command or "", program.resume or "", program.evaluate or ""]
     values = {**program.values, "variant": trial.identity.variant}
     fields = (field for command in commands for field in list_command_placeholders(command) if field.place.runs)
-    configs = (trial.config, *(trunk.config for trunk in list_trunks_recursively(trial.config)))
-    configs += tuple(list_evaluated_configs(trial))
+    configs = [*list_trainings(trial.config), *list_evaluated_configs(trial)]
     names = {repr((config.task.name, config.task.params, list_custom_code_settings(config))) for config in configs}
     return *commands, *(values.get(field.name) for field in fields), frozenset(names), frozenset(trial.code.items())

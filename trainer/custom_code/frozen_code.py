@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from minrl.config import TrialConfig
-from minrl.config.trunks import list_trunks_recursively
+from minrl.config.trainings import list_trainings
 from minrl.core.code_copy import get_active_copy, import_from_copy, normalize_code_path, read_source
 from minrl.core.errors import ConfigError
 from minrl.trainer.custom_code.dependencies import list_custom_source_files
@@ -15,8 +15,8 @@ from minrl.trainer.custom_code.trial_hashes import has_custom_code
 
 
 def list_module_files(config: TrialConfig) -> list[Path]:
-    """The custom modules of a trial and of its trunks."""
-    configs = (config, *(trunk.config for trunk in list_trunks_recursively(config)))
+    """The custom modules of all of a trial's trainings."""
+    configs = list_trainings(config)
     return list_both_paths(
         file for custom in filter(has_custom_code, configs) for file in list_custom_source_files(custom)
     )

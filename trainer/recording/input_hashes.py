@@ -9,7 +9,7 @@ from typing import Any
 
 from minrl.config import ModelConfig, TaskConfig, TrialConfig
 from minrl.config.external_trainer import find_command_files
-from minrl.config.trunks import list_trunks_recursively
+from minrl.config.trainings import list_trainings
 from minrl.core.errors import ConfigError
 from minrl.core.file_hashes import hash_files, hash_json
 from minrl.core.files import parse_user_path
@@ -34,7 +34,7 @@ TOOLS_INPUT = "the descriptions of the tools"  # the model reads them, but the h
 
 
 def hash_trial_inputs(config: TrialConfig) -> dict[str, str]:
-    """The hashes of the data, the other models and the custom code of a trial and its trunks, by label.
+    """The hashes of the data, the other models and the custom code of all of a trial's trainings, by label.
 
     Data that are not on this machine are left out.
     """
@@ -42,7 +42,7 @@ def hash_trial_inputs(config: TrialConfig) -> dict[str, str]:
     if config.program.command is not None:
         return hashes
     docstrings = []
-    for trial in (*(trunk.config for trunk in list_trunks_recursively(config)), config):
+    for trial in list_trainings(config):
         modules = hash_task_modules(trial.task) | trial_hashes.hash_algorithm_modules(trial)
         hashes |= {MODULE_PREFIX + module: digest for module, digest in modules.items()}
         packages = trial_hashes.task_package_versions(trial.task.name)
@@ -61,11 +61,11 @@ def hash_trial_modules(config: TrialConfig) -> dict[str, str]:
 
 
 def hash_trial_data(config: TrialConfig) -> dict[str, str]:
-    """The hashes of the datasets and other models of a trial and its trunks, or of the files that its command names."""
+    """The hashes of the datasets and other models of a trial's trainings, or of the files that its command names."""
     if config.program.command is not None:
         return hash_files(find_command_files(config.program))
     hashes: dict[str, str] = {}
-    for trial in (*(trunk.config for trunk in list_trunks_recursively(config)), config):
+    for trial in list_trainings(config):
         hashes |= {label: hash_path_contents(path) for label, path in list_data_paths(trial).items()}
         for name, model in trial.model.other_paths.items():
             hashes[f"model.others.{name}"] = str(pretrained_model_hash(ModelConfig(model)))

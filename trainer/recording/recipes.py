@@ -12,11 +12,10 @@ from typing import Any, NamedTuple
 
 from minrl.config import ProgramConfig, TrialConfig
 from minrl.config.choices import Dtype, Schedule
-from minrl.config.compose import config_to_dict
 from minrl.config.external_trainer import list_placeholder_names
 from minrl.config.machine import find_local_model_folder
 from minrl.config.schema import custom_function_names, operational_settings
-from minrl.config.trunks import trunks_by_setting
+from minrl.config.trainings import TRAINING_SEPARATOR, iter_trainings, list_unlabelled_references, training_to_dict
 from minrl.core.file_hashes import hash_json
 from minrl.core.masking import mask_certain_secrets, mask_secrets
 from minrl.core.package import stored_name
@@ -32,7 +31,6 @@ from minrl.trainer.recording.content_hashes import pretrained_model_hash
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX, hash_trial_inputs
 
 MODEL_INPUT = "model.path"  # the label of a model's folder among the inputs
-TRUNK_SEPARATOR = ": "  # between a setting that names a trunk, and a setting of that trunk
 _PLAIN_TEXT = re.compile(r"\w{0,19}")  # no assignment, no address, and too short for a key of a known form
 _FUNCTION_SETTINGS = ("task.reward", "task.correct_by", "task.tools", "task.environment")
 _masked_sections: dict[str, Mapping[str, Any]] = {}  # by their name and content
@@ -66,7 +64,7 @@ class Recipe:
 
     @cached_property
     def settings(self) -> dict[str, Any]:
-        """The effective values by dotted name, with those of the trunks. Only certain secrets are masked."""
+        """The effective values by dotted name, of all its trainings. Only certain secrets are masked."""
         return _list_effective_settings(self.config)
 
 
@@ -79,7 +77,7 @@ def build_recipe(config: TrialConfig) -> Recipe:
         inputs[MODEL_INPUT] = str(pretrained_model_hash(config.model))
     defaults: dict[str, Any] = {}
     harmless: set[str] = set()
-    for prefix, trial in _iter_trial_and_trunks(config):
+    for prefix, trial in iter_trainings(config):
         defaults |= {prefix + key: value for key, value in read_parameter_defaults(trial).items()}
         harmless |= {prefix + key for key in _list_harmless_settings(trial)}
     return Recipe(config, inputs, SettingRules(defaults, frozenset(harmless)))
@@ -130,7 +128,7 @@ def diff_inputs(stored: Recipe, planned: Recipe) -> list[str]:
 
 
 def is_same_recipe(stored: Recipe, planned: Recipe) -> bool:
-    """Whether they do not differ, and the stored trial has recorded all inputs. Reusing a trunk needs this proof."""
+    """Whether they do not differ, and the stored trial has recorded all inputs. Reusing its steps needs this proof."""
     has_all_inputs = set(planned.inputs.values()) <= set(stored.inputs.values())
     return has_all_inputs and not diff_inputs(stored, planned) and not diff_settings(stored, planned)
 
@@ -178,7 +176,7 @@ def replace_paths_by_hashes(key: str, value: Any, recipe: Recipe) -> Any:
         return {name: replace_paths_by_hashes(f"{key}.{name}", item, recipe) for name, item in value.items()}
     if not isinstance(value, str):
         return value
-    setting = key.rpartition(TRUNK_SEPARATOR)[2]
+    setting = key.rpartition(TRAINING_SEPARATOR)[2]
     if setting in _FUNCTION_SETTINGS:
         names = (name.partition(":") for name in split_function_names(value))
         return [f"{recipe.inputs.get(MODULE_PREFIX + module, module)}:{function}" for module, _, function in names]
@@ -201,26 +199,19 @@ def iter_leaves(content: Mapping[str, Any], path: tuple[str, ...] = ()) -> Itera
             yield (*path, key), value
 
 
-def _iter_trial_and_trunks(config: TrialConfig, prefix: str = "") -> Iterator[tuple[str, TrialConfig]]:
-    """The trial and its trunks, each with the prefix of its settings."""
-    yield prefix, config
-    for setting, trunk in trunks_by_setting(config).items():
-        yield from _iter_trial_and_trunks(trunk.config, f"{prefix}{setting}{TRUNK_SEPARATOR}")
-
-
 def _list_effective_settings(config: TrialConfig) -> dict[str, Any]:
     if config.program.command is not None:
         program = {"command": config.program.command, "values": select_training_values(config.program)}
         stop_rules = {"stop_at": config.trainer.stop_at, "stop_below": config.trainer.stop_below}
         return _flatten_masked({"seed": config.seed, "program": program, "trainer": stop_rules})
     settings: dict[str, Any] = {}
-    for prefix, trial in _iter_trial_and_trunks(config):
-        content = config_to_dict(trial)
-        del content["scale"], content["program"], content["trainer"]["trunks"]
+    for prefix, trial in iter_trainings(config):
+        content = training_to_dict(trial)
+        del content["scale"], content["program"]
         values = _flatten_masked(content)
         values["task.name"] = canonical_task_name(trial.task.name)
         values |= {setting: stored_name(name) for setting, name in custom_function_names(trial).items()}
-        values |= {setting: f"@{trunk.step}" for setting, trunk in trunks_by_setting(trial).items()}
+        values |= list_unlabelled_references(trial)
         values["task.prompt_in_solution_str"] = bool(trial.task.prompt_in_solution_str)
         values["resources.gpus"] = trial.resources.gpus > 0
         if trial.engine.dtype is Dtype.auto:

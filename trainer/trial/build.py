@@ -45,14 +45,14 @@ log = logging.getLogger(__name__)
 
 
 def build_components(
-    config: TrialConfig, base: Path, launcher: RankLauncher, trunks: Mapping[str, Path] | None = None
+    config: TrialConfig, base: Path, launcher: RankLauncher, policies: Mapping[str, Path] | None = None
 ) -> TrialComponents:
     """The components of a trial that starts from the model in the folder `base`. `launcher` starts the other ranks.
 
-    trunks: the folders of those of `model.others` that are policies of other variants.
+    policies: the folders of those of `model.others` that are policies of other variants.
     """
     others = {
-        name: (trunks or {}).get(name) or resolve_frozen_model_path(name, path)
+        name: (policies or {}).get(name) or resolve_frozen_model_path(name, path)
         for name, path in config.model.others.items()
     }
     if read_saved_adapter_rank(base, get_compute_dtype(config.engine, pick_device(config))):

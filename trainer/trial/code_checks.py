@@ -33,7 +33,7 @@ class CustomCodeChecks(TrialCallback):
 
     def on_train_end(self, trial: RunningTrial) -> None:
         self._record_code_warnings(trial)
-        self._record_effect_warnings(trial, is_over=not trial.is_trunk)
+        self._record_effect_warnings(trial, is_over=not trial.pauses)
 
     def reset_after_test_step(self, trial: RunningTrial, differs: Sequence[str]) -> None:
         """Records what an undone step has left in the custom code, and resets that code."""

@@ -40,7 +40,7 @@ def finish_trial(trial: RunningTrial) -> TrialStatus:
     return trial.end(LifecycleState.done)
 
 
-def finish_trunk(trial: RunningTrial) -> TrialStatus:
+def pause_trial(trial: RunningTrial) -> TrialStatus:
     """Saves the state and the policy from which other trials continue."""
     trial.saver.save_checkpoint(trial.progress)
     trial.saver.wait()

@@ -36,7 +36,7 @@ from minrl.trainer.trial.callbacks import TrialCallback
 from minrl.trainer.trial.code_checks import CustomCodeChecks
 from minrl.trainer.trial.determinism_check import DeterminismCheck
 from minrl.trainer.trial.early_stopping import check_stop_rules_not_yet_met, find_early_stop
-from minrl.trainer.trial.exits import finish_trial, finish_trunk, record_any_exit
+from minrl.trainer.trial.exits import finish_trial, pause_trial, record_any_exit
 from minrl.trainer.trial.policy_evaluation import evaluate_policy
 from minrl.trainer.trial.restore import load_components, open_record, restore_checkpoint
 from minrl.trainer.trial.state import RunningTrial, TrialSetup
@@ -54,16 +54,18 @@ def run_trial(
     base: str | None = None,
     forks: ForkPlan = NO_FORKS,
 ) -> Generator[TrialStatus]:
-    """Locks the folder `path`, and runs its trial. `TrialSetup` explains the arguments.
+    """Locks the folder `path`, and runs its trial. `TrialSetup` and `ForkPlan` explain the arguments.
 
     Raises `ConfigError` if another process runs the trial.
     """
-    setup = TrialSetup(config, identity, path, bases_dir, tracking, launcher, on_phase, base, forks)
+    setup = TrialSetup(config, identity, path, bases_dir, tracking, launcher, on_phase, base)
     with lock_trial_dir(path):
-        yield from run_locked_trial(setup)
+        yield from run_locked_trial(setup, forks=forks)
 
 
-def run_locked_trial(setup: TrialSetup, callbacks: Sequence[TrialCallback] = ()) -> Generator[TrialStatus]:
+def run_locked_trial(
+    setup: TrialSetup, callbacks: Sequence[TrialCallback] = (), forks: ForkPlan = NO_FORKS
+) -> Generator[TrialStatus]:
     """Runs a trial from its newest checkpoint to its end, and yields its status after every step.
 
     A finished trial yields its status once. An error is recorded as `failed`, and raised. A loss that is not finite
@@ -74,16 +76,16 @@ def run_locked_trial(setup: TrialSetup, callbacks: Sequence[TrialCallback] = ())
         yield status
         return
     trial = RunningTrial(setup, record, status)
-    callbacks = [*_default_callbacks(), *callbacks]
+    callbacks = [*_default_callbacks(forks), *callbacks]
     with record_any_exit(trial):
         yield from _restore(trial, callbacks)
         if not trial.has_ended:
             yield from _train(trial, callbacks)
 
 
-def _default_callbacks() -> list[TrialCallback]:
+def _default_callbacks(forks: ForkPlan) -> list[TrialCallback]:
     code_checks = CustomCodeChecks()
-    return [TrunkPreparation(train=run_locked_trial), code_checks, DeterminismCheck(code_checks)]
+    return [TrunkPreparation(forks, train=run_locked_trial), code_checks, DeterminismCheck(code_checks)]
 
 
 def _restore(trial: RunningTrial, callbacks: Sequence[TrialCallback]) -> Iterator[TrialStatus]:
@@ -120,7 +122,7 @@ def _train(trial: RunningTrial, callbacks: Sequence[TrialCallback]) -> Iterator[
         yield status
     for callback in callbacks:
         callback.on_train_end(trial)
-    yield finish_trunk(trial) if trial.is_trunk else finish_trial(trial)
+    yield pause_trial(trial) if trial.pauses else finish_trial(trial)
 
 
 def _take_step(trial: RunningTrial, step: int) -> dict[str, float]:

@@ -8,7 +8,6 @@ from transformers import PreTrainedTokenizerBase
 
 from minrl.config import TrialConfig
 from minrl.config.evaluation import weight_averaging_power
-from minrl.config.trunks import NO_FORKS, ForkPlan
 from minrl.core.rollout import Problem
 from minrl.records.directory import (
     LifecycleState,
@@ -40,9 +39,8 @@ class TrialSetup:
         launcher: Starts the other ranks of an engine. By default, they are processes on this machine.
         on_phase: Is called with the step and a text to show, such as "sampling".
         base_id: The id of the base model, if the caller has it already.
-        forks: Lets the trials of a sweep share their common beginnings, the trunks.
         overrides: The settings as the user wrote them.
-        trunk_step: For a trunk, the step after which it saves its state and policy, and stops.
+        pause_step: The step after which it saves its state and policy, and stops without a final evaluation.
     """
 
     config: TrialConfig
@@ -53,9 +51,8 @@ class TrialSetup:
     launcher: RankLauncher | None = None
     on_phase: Callable[[int, str], None] | None = None
     base_id: str | None = None
-    forks: ForkPlan = NO_FORKS
     overrides: Sequence[str] | None = None
-    trunk_step: int | None = None
+    pause_step: int | None = None
 
 
 class RunningTrial:
@@ -84,8 +81,8 @@ class RunningTrial:
         self.set_heartbeat_phase: Callable[[str], None] = lambda phase: None
 
     @property
-    def is_trunk(self) -> bool:
-        return self.setup.trunk_step is not None
+    def pauses(self) -> bool:
+        return self.setup.pause_step is not None
 
     @property
     def tokenizer(self) -> PreTrainedTokenizerBase:
@@ -97,7 +94,7 @@ class RunningTrial:
         if self.early_stop is not None:
             return range(0)
         first_step = self.progress.step + 1 if self.progress.step else 0
-        last_step = self.setup.trunk_step or self.config.trainer.steps
+        last_step = self.setup.pause_step or self.config.trainer.steps
         return range(first_step, last_step + 1)
 
     def report_phase(self, step: int, phase: str) -> None:

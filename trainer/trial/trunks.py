@@ -10,14 +10,14 @@ a trunk, and the sweep starts it again.
 
 import shutil
 import time
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from pathlib import Path
 
 from minrl.config import TrialConfig
 from minrl.config.schema import START_FROM_KEY, TrackingConfig
-from minrl.config.trunks import NO_FORKS, ForkPlan, Trunk, can_checkpoint_at, trunks_by_setting
+from minrl.config.trunks import ForkPlan, Trunk, can_checkpoint_at, trunks_by_setting
 from minrl.core.errors import ConfigError, DamagedError, DivergedError, NewProcessError
 from minrl.core.file_hashes import hash_json
 from minrl.core.files import atomic_folder, link_or_copy
@@ -35,19 +35,20 @@ from minrl.trainer.trial.state import RunningTrial, TrialSetup
 
 POLL_INTERVAL_S = 1.0
 StatusStream = Generator[TrialStatus]
-TrainFunction = Callable[[TrialSetup], StatusStream]  # runs a trial in a folder that the caller has locked
+# Runs a trial in a folder that the caller has locked.
+TrainFunction = Callable[[TrialSetup, Sequence[TrialCallback], ForkPlan], StatusStream]
 
 
 class TrunkPreparation(TrialCallback):
     """Copies the steps of the trial's trunk, and provides the policies of other trunks for `model.others`."""
 
-    def __init__(self, train: TrainFunction) -> None:
-        self._train = train
+    def __init__(self, forks: ForkPlan, train: TrainFunction) -> None:
+        self._forks, self._train = forks, train
 
     def before_load(self, trial: RunningTrial) -> Iterator[TrialStatus]:
-        trunks = TrunkManager(trial, self._train)
+        trunks = TrunkManager(trial, self._forks, self._train)
         try:
-            with closing(trunks.prepare(trial.setup.forks)) as phases:
+            with closing(trunks.prepare()) as phases:
                 for phase in phases:
                     trial.report_phase(0, phase)
                     yield trial.update_status()
@@ -65,7 +66,7 @@ class TrunkManager:
     After `prepare`, `policies` has the folders for `model.others`, and `has_taken_over` whether steps were copied.
     """
 
-    def __init__(self, trial: RunningTrial, train: TrainFunction) -> None:
+    def __init__(self, trial: RunningTrial, forks: ForkPlan, train: TrainFunction) -> None:
         self._config = trial.config
         self._record = trial.record
         self._bases_dir = trial.setup.bases_dir
@@ -74,15 +75,14 @@ class TrunkManager:
         self._train = train
         self.policies: dict[str, Path] = {}
         self.has_taken_over = False
-        self._forks = NO_FORKS
+        self._forks = forks
 
-    def prepare(self, forks: ForkPlan) -> Generator[str]:
+    def prepare(self) -> Generator[str]:
         """Trains or waits for the trial's trunks, and yields a progress message after each step.
 
         Raises `DivergedError` if the trunk of a fork diverges.
         """
-        config = self._config
-        self._forks = forks
+        config, forks = self._config, self._forks
         fork_steps = dict(forks.by_label)
         trunks = trunks_by_setting(self._config)
         start = trunks.pop(START_FROM_KEY, None)
@@ -156,9 +156,9 @@ class TrunkManager:
         identity = TrialIdentity(TRUNKS_DIR, trunk.label, trunk.config.seed, compute_trial_id(trunk.config))
         config = _as_trunk_config(trunk.config)
         setup = TrialSetup(
-            config, identity, record.path, self._bases_dir, launcher=self._launcher, base_id=base, trunk_step=trunk.step
+            config, identity, record.path, self._bases_dir, launcher=self._launcher, base_id=base, pause_step=trunk.step
         )
-        yield from self._train(replace(setup, forks=ForkPlan(retraining=self._forks.retraining)))
+        yield from self._train(setup, (), ForkPlan(retraining=self._forks.retraining))
 
     def _find_finished_trial(self, trunk: Trunk, base: str) -> TrialRecord | None:
         """A trial or another trunk with the trunk's recipe that has ended at its step, and has kept its state."""

@@ -8,8 +8,7 @@ from minrl.config import AlgorithmConfig, ModelConfig, TrialConfig, is_pretraine
 from minrl.config.choices import Attention, Baseline, Dtype, GeneratorBackend, Offload, Rejected, Sign
 from minrl.config.machine import check_enough_gpus, check_models_available
 from minrl.config.model import parse_variant_at_step
-from minrl.config.schema import START_FROM_KEY, find_trunk_references
-from minrl.config.trunks import embed_trunk_configs, trunks_by_setting
+from minrl.config.trainings import rewrite_trainings
 from minrl.core.errors import MissingError
 from minrl.sweeps.planning.estimate.needs import get_grid_cell_name
 from minrl.sweeps.planning.trials import PlannedTrial
@@ -59,8 +58,7 @@ def lacks_gpus(config: TrialConfig) -> bool:
 
 def compute_checkpoint_step(config: TrialConfig) -> int:
     """The step after which a short trial writes its checkpoint."""
-    _, start_step = find_trunk_references(config).get(START_FROM_KEY, ("", 0))
-    return start_step + (config.rollout.refresh_every or 1)
+    return config.trainer.start_step + (config.rollout.refresh_every or 1)
 
 
 class TrialShortener:
@@ -73,12 +71,9 @@ class TrialShortener:
 
     def shorten(self, config: TrialConfig) -> TrialConfig:
         """The trial with one step before a checkpoint and one after it. Variants that it names are as short."""
-        trunks = {trunk.label: self.shorten(trunk.config) for trunk in trunks_by_setting(config).values()}
+        return rewrite_trainings(config, self._shorten_training)
 
-        def refer_to_last_step(value: str | None) -> str | None:
-            reference = parse_variant_at_step(value)
-            return value if reference is None else f"{reference[0]}@{trunks[reference[0]].trainer.steps}"
-
+    def _shorten_training(self, config: TrialConfig) -> TrialConfig:
         if lacks_gpus(config):
             config = self._shrink_for_this_machine(config)
         model, rollout = config.model, config.rollout
@@ -87,14 +82,11 @@ class TrialShortener:
             model = replace(model, sft=replace(model.sft, steps=FINE_TUNING_STEPS, warmup_steps=1))
         if rollout.refresh_every is not None:
             rollout = replace(rollout, refresh_every=min(rollout.refresh_every, 2))
-        trainer = replace(config.trainer, start_from=refer_to_last_step(config.trainer.start_from), trunks=None)
-        model = replace(model, others={name: refer_to_last_step(path) for name, path in model.others.items()})
-        config = replace(config, model=model, rollout=rollout, trainer=trainer)
+        config = replace(config, model=model, rollout=rollout)
         steps = compute_checkpoint_step(config) + (rollout.refresh_every or 1)
-        trainer = replace(
-            trainer, steps=steps, stop_at={}, stop_below={}, keep_policy_every=min(trainer.keep_policy_every, 1)
-        )
-        return embed_trunk_configs(replace(config, trainer=trainer), trunks.__getitem__)
+        keep_every = min(config.trainer.keep_policy_every, 1)
+        trainer = replace(config.trainer, steps=steps, stop_at={}, stop_below={}, keep_policy_every=keep_every)
+        return replace(config, trainer=trainer)
 
     def _shrink_for_this_machine(self, config: TrialConfig) -> TrialConfig:
         import torch  # only here, because it takes seconds

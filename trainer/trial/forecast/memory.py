@@ -20,7 +20,7 @@ from minrl.config.accelerators import Accelerator
 from minrl.config.choices import Baseline, Dtype, EngineBackend, GeneratorBackend, Objective, Offload
 from minrl.config.evaluation import weight_averaging_power
 from minrl.config.schema import uses_vllm_sleep
-from minrl.config.trunks import trunks_by_setting
+from minrl.config.trainings import find_trained_other
 from minrl.trainer.models.attention_choice import AttentionKind, choose_attention, is_flash_attn_installed
 from minrl.trainer.models.decoder_shape import DecoderShape, Precision, StoredBytes, estimate_stored_bytes
 from minrl.trainer.models.prompt_lengths import peak_tokens_in_flight
@@ -264,12 +264,10 @@ def estimate_memory(
 
 
 def _count_frozen_model_params(config: TrialConfig) -> int:
-    """The parameters of all `model.others`. A policy of the sweep counts as this one, unless its trunk is known."""
-    trunks = trunks_by_setting(config) if config.trainer.trunks else {}
+    """The parameters of all `model.others`. A policy of the sweep counts as this one, unless it is known."""
     models = [ModelConfig(path) for path in config.model.other_paths.values()]
     for name in config.model.others.keys() - config.model.other_paths.keys():
-        trunk = trunks.get(f"model.others.{name}")
-        models.append(config.model if trunk is None else trunk.config.model)
+        models.append((find_trained_other(config, name) or config).model)
     return sum(read_decoder_shape(model).parameters for model in models)
 
 
