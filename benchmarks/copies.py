@@ -17,7 +17,8 @@ from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR, read_archive
 from minrl.core import keys
 from minrl.core.rollout import Group, Problem, Verdict
 from minrl.records.checksums import write_checksums
-from minrl.records.directory import HELDOUT_COUNT_KEY, LifecycleState, MetricLine, TrialRecord, TrialStatus
+from minrl.records.directory import LifecycleState, MetricLine, TrialRecord, TrialStatus
+from minrl.records.environment import TrialEnvironment
 from minrl.records.reevaluation import write_final_evaluation
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.records.samples import SampleRow, write_samples
@@ -34,7 +35,13 @@ RECORDED_PROBLEMS = 8  # problems whose responses are recorded
 TOKENS = 12  # the length of each response
 NOISE = 0.05  # relative standard deviation of each value, so that runs differ
 CUMULATIVE_KEYS = (keys.PERF_WALL_TIME, keys.PERF_GENERATED_TOKENS, keys.PERF_TRAINED_TOKENS)
-ENVIRONMENT = {"git_commit": "f" * 40, "git_dirty": False, "hardware": "2 cores", "python": "3.11", "versions": {}}
+ENVIRONMENT: TrialEnvironment = {
+    "git_commit": "f" * 40,
+    "git_dirty": False,
+    "hardware": "2 cores",
+    "python": "3.11",
+    "versions": {},
+}
 
 
 def write_copied_sweep(folder: Path, runs: int, steps: int) -> Path:
@@ -66,7 +73,7 @@ def _write_trial(record: TrialRecord, trial: PlannedTrial, steps: int) -> None:
     record.create(
         trial.config,
         trial.identity,
-        {**ENVIRONMENT, "code_hash": RESULTS_VERSION, HELDOUT_COUNT_KEY: PROBLEMS},
+        {**ENVIRONMENT, "code_hash": RESULTS_VERSION, "heldout_problems": PROBLEMS},
     )
     lines = list(_make_metric_lines(steps, rng))
     record.replace_metrics(lines)

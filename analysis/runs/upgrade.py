@@ -41,6 +41,7 @@ from minrl.config.stored_settings import upgrade_settings
 from minrl.core import keys
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json
+from minrl.records.environment import TrialEnvironment
 from minrl.records.looks import list_trial_ids
 from minrl.records.plan import list_submission_files
 from minrl.records.upgrade import (
@@ -215,7 +216,7 @@ def _find_training_versions(runs: Runs) -> dict[str, TrainingVersion]:
         return {name: runs.read_column(name)[row] for name in runs.runs.columns}
 
     # Runs do not record with which rules they played episodes. These matter only if they had any.
-    episodes = {} if keys.EPISODE_TURNS in runs.all_keys else {"episode_version": None}
+    episodes: TrialEnvironment = {} if keys.EPISODE_TURNS in runs.all_keys else {"episode_version": None}
     names = ("run_id", "program.command", "code_hash", ORIGIN)
     rows = zip(*map(runs.read_column, names), _find_replaced_rewards(runs), strict=True)
     versions = {}

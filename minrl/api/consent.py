@@ -12,7 +12,6 @@ import typer
 
 from minrl.records.directory import TrialRecord
 from minrl.trainer.custom_code.approved_hashes import (
-    CODE_FOLDER_KEY,
     find_module_in_folder,
     is_module_approved,
     is_module_found_from,
@@ -58,7 +57,7 @@ def collect_allowed_trial_modules(allowed: Sequence[str], records: Iterable[Tria
     }
     modules = collect_allowed_modules(allowed, records_by_code_name, runs_dir)
     for module, record in {name.partition(":")[0]: record for name, record in records_by_code_name.items()}.items():
-        folder = record.path / str(record.environment().get(CODE_FOLDER_KEY, "."))
+        folder = record.path / str(record.environment().get("task_code_folder", "."))
         if is_module_found_from(Path.cwd(), module) or not is_module_found_from(folder, module):
             continue
         if {module, module.removesuffix(".py"), module.partition(".")[0]} & set(allowed) or _ask_user_consent(

@@ -2,7 +2,7 @@
 
     config.yaml        the whole configuration
     trial.json         sweep, variant, seed, axes, trial id
-    environment.json   versions, hardware, git commit, version of the results, number of held-out problems
+    environment.json   what it ran on and began with (`records.environment`)
     status.json        state, step, steps, times, reason; written atomically by the trial's process
     metrics.jsonl      one line per step: step, timestamp_ms, metrics, checksum
     samples/step_<k>.parquet   eval/step_<k>.json, .parquet   checkpoints/step_<k>/   policy/   policies/step_<k>/
@@ -31,7 +31,7 @@ from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
 from functools import lru_cache
 from pathlib import Path
-from typing import Any
+from typing import Any, Final, cast
 
 import yaml
 
@@ -45,6 +45,7 @@ from minrl.core.masking import drop_mask_hashes, find_secrets, mask_secrets
 from minrl.core.values import format_axis_values
 from minrl.records.backup import read_existing_files, update_backup, write_record
 from minrl.records.checksums import CHECKSUMS_FILE
+from minrl.records.environment import TrialEnvironment
 from minrl.records.upgrade import REPLACED_FOLDERS, upgrade_environment
 
 END_FILES = ("status.json", "metrics.jsonl", CHECKSUMS_FILE)  # have copies only once the trial has ended
@@ -53,13 +54,8 @@ _STEP_NAME = re.compile(r"step_(\d+)")
 _STEP_FIELD = re.compile(rb'{"step": (\d+),')
 _SECTION_START = re.compile(rb"(?<=\n)(?=\w+:\s)")  # of a top-level entry of config.yaml
 _NOT_IN_A_FOLDER_NAME = re.compile(r"[^A-Za-z0-9_.+=-]")
-MODEL_HASH_KEY = "model_contents"  # in environment.json: hash of a given model, to tell models of equal names apart
-INPUTS_KEY = "inputs"  # in environment.json: hashes of the data and custom code with which the trial began
-BASE_WEIGHTS_KEY = "base_weights"  # in environment.json: hash of the trained base model that the trial starts from
-CONFIG_CRC_KEY = "config_crc32"  # in environment.json: checksum of config.yaml, kept out of the readable file
 MIRROR_FILE = "mlflow.json"  # finds the trial's run in MLflow: the value of its tag, and its last known id
 ORIGIN_FILE = "origin.json"  # the versions of all that the trial's score came from
-ORIGIN_KEY = "origin"  # in environment.json: the digest of that record
 SUPERSEDED_DIR = ".superseded"  # next to the trials: the folder of those that were trained again
 GROUPS_DIR = "groups"  # the folder of the responses that `trainer.record_groups` keeps
 STEP_DIRS = ("samples", "eval", GROUPS_DIR)  # these get files step_<k>.* during training
@@ -68,20 +64,10 @@ FINAL_DIR, AVERAGED_DIR = keys.FINAL_FOLDERS  # for the last weights, and for th
 RESULT_FOLDERS = (*keys.FINAL_FOLDERS, *REPLACED_FOLDERS)  # all that belong to evaluation.json
 EVALUATING_DIR = "evaluating"
 AVERAGED_POLICY_DIR = f"{POLICIES_DIR}/averaged"  # the folder of the policy with these weights
-CRASH_COUNT_KEY = "died"  # in environment.json: how often a process of the trial died without reporting an error
-CHANGES_KEY = "changes"  # in environment.json: what changed while the trial ran, and at which step
-OVERRIDES_KEY = "given"  # in environment.json: the settings of `minrl train` as the user wrote them
-PROGRAM_KEY = "program"  # in environment.json: the command that trained instead of minrl, and hashes of its files
-TRAINED_KEY = "trained"  # in environment.json: how a custom trainer has ended, if only its evaluation is left
-RESTORED_FROM_KEY = (
-    "restored_from"  # in environment.json: the archive that the trial was restored from, without its weights
-)
+PROGRAM_KEY: Final = "program"
+TRAINED_KEY: Final = "trained"  # in environment.json: how a custom trainer has ended, if only its evaluation is left
 REHEARSALS_DIR = ".rehearsals"  # in place of a sweep's name, for the trials of a rehearsal; no sweep can have it
 REWARD_REPORT_FILE = "rewards.txt"
-CODE_WARNINGS = "code_warnings"  # in environment.json: custom code that has no effect, or may not resume exactly
-HELDOUT_COUNT_KEY = (
-    "heldout_problems"  # in environment.json, after a trial's first evaluation: the number of held-out problems
-)
 # The C versions, if PyYAML has them.
 _Loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _Dumper = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
@@ -170,7 +156,7 @@ class TrialRecord:
 
     # --- identity and settings --------------------------------------------------------------------------------------
 
-    def create(self, config: TrialConfig, identity: TrialIdentity, environment: Mapping[str, Any]) -> None:
+    def create(self, config: TrialConfig, identity: TrialIdentity, environment: TrialEnvironment) -> None:
         """Writes the trial's files, trial.json last: if that file is there (`exists`), the others are too."""
         for folder in ("samples", "eval", "checkpoints"):
             (self.path / folder).mkdir(parents=True, exist_ok=True)
@@ -193,7 +179,7 @@ class TrialRecord:
         """Writes config.yaml, and its checksum to environment.json, which must exist already."""
         text = yaml.dump(config_to_dict(config), Dumper=_Dumper, sort_keys=False)
         write_record(self.path, "config.yaml", text.encode())
-        self.write_environment({**self.environment(), CONFIG_CRC_KEY: zlib.crc32(text.encode())})
+        self.update_environment({"config_crc32": zlib.crc32(text.encode())})
         self._config = None
 
     def config(self) -> TrialConfig:
@@ -213,7 +199,7 @@ class TrialRecord:
         """The content of config.yaml, after comparing it with its checksum."""
         file = self.path / "config.yaml"
         text = read_bytes(file)
-        if not text or self.environment().get(CONFIG_CRC_KEY, zlib.crc32(text)) != zlib.crc32(text):
+        if not text or self.environment().get("config_crc32", zlib.crc32(text)) != zlib.crc32(text):
             raise make_damaged_error(file, "its checksum does not match")
         return text
 
@@ -224,21 +210,25 @@ class TrialRecord:
         except TypeError as error:
             raise make_damaged_error(file, "an entry is missing or unknown") from error
 
-    def environment(self) -> dict[str, Any]:
-        return upgrade_environment(read_checksummed_json(self.path / "environment.json"))
+    def environment(self) -> TrialEnvironment:
+        return upgrade_environment(cast(TrialEnvironment, read_checksummed_json(self.path / "environment.json")))
 
-    def write_environment(self, environment: Mapping[str, Any]) -> None:
+    def write_environment(self, environment: TrialEnvironment) -> None:
         if environment != self.environment():
             self.write_json("environment.json", environment)
 
+    def update_environment(self, fields: TrialEnvironment) -> None:
+        """Sets these fields, and keeps the others."""
+        self.write_environment(self.environment() | fields)
+
     def write_heldout_count(self, problems: int) -> None:
         """Records the number of held-out problems in evaluations, which is known only once the task has been built."""
-        self.write_environment({**self.environment(), HELDOUT_COUNT_KEY: problems})
+        self.update_environment({"heldout_problems": problems})
 
     def names(self) -> RunDescription:
         """Readable names of the model, the task and the held-out problems."""
         settings = mask_secrets(flatten_config(self.config()))
-        return build_run_description(settings, self.environment().get(HELDOUT_COUNT_KEY))
+        return build_run_description(settings, self.environment().get("heldout_problems"))
 
     def read_secrets(self) -> set[str]:
         """The secrets in the trial's present and earlier settings. A lost or corrupted file contributes none."""
@@ -246,7 +236,7 @@ class TrialRecord:
         with suppress(FileNotFoundError, ValueError):
             secrets |= _find_config_secrets(read_bytes(self.path / "config.yaml"))
         with suppress(FileNotFoundError, DamagedError):
-            secrets |= find_secrets(self.environment().get(CHANGES_KEY))
+            secrets |= find_secrets(self.environment().get("changes"))
         return secrets
 
     def mask_message(self, message: str) -> str:
@@ -408,12 +398,12 @@ class CachedTrialRecord(TrialRecord):
 
     def __init__(self, path: Path) -> None:
         super().__init__(path)
-        self._environment: dict[str, Any] | None = None
+        self._environment: TrialEnvironment | None = None
         self._identity: TrialIdentity | None = None
         self._config_text: bytes | None = None
         self._status: TrialStatus | None = None
 
-    def environment(self) -> dict[str, Any]:
+    def environment(self) -> TrialEnvironment:
         self._environment = self._environment or super().environment()
         return self._environment
 

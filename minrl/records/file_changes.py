@@ -6,18 +6,17 @@ One change does not show who wrote a file, because a user may edit it while a tr
 from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
-from typing import Any
 
 from minrl.core.errors import DamagedError
 from minrl.core.notes import print_note_once
 from minrl.core.terminal import escape_unprintable
-from minrl.records.directory import CODE_WARNINGS, LifecycleState, TrialIdentity, TrialRecord
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord
+from minrl.records.environment import StoredWatchedFile, StoredWatchedFiles, TrialEnvironment
 from minrl.records.repository import is_tracked_by_git
 
-WATCHED_KEY = "watched_files"  # in environment.json
 MIN_RUNS = 2
 
 
@@ -41,11 +40,18 @@ class WatchedFiles:
     code: str = ""
     files: Mapping[str, WatchedFile] = field(default_factory=dict)
 
+    def to_stored(self) -> StoredWatchedFiles:
+        files = {
+            name: StoredWatchedFile(start=file.start, has_changed=file.has_changed, is_redirected=file.is_redirected)
+            for name, file in self.files.items()
+        }
+        return {"code": self.code, "files": files}
 
-def read_watched_files(environment: Mapping[str, Any]) -> WatchedFiles:
+
+def read_watched_files(environment: TrialEnvironment) -> WatchedFiles:
     """Empty for a trial of an earlier release."""
-    content = environment.get(WATCHED_KEY) or {}
-    files = {name: WatchedFile(**file) for name, file in content.get("files", {}).items()}
+    content = environment.get("watched_files") or StoredWatchedFiles(files={})
+    files = {name: WatchedFile(**file) for name, file in content["files"].items()}
     return WatchedFiles(content.get("code", ""), files)
 
 
@@ -57,9 +63,9 @@ def record_watched_files(record: TrialRecord, watched: WatchedFiles, warnings: l
     for name, file in watched.files.items():
         first = files.get(name, file)
         files[name] = WatchedFile(first.start, first.has_changed or file.has_changed, first.is_redirected)
-    updated = {**environment, WATCHED_KEY: asdict(WatchedFiles(earlier.code or watched.code, files))}
+    updated = environment | {"watched_files": WatchedFiles(earlier.code or watched.code, files).to_stored()}
     if warnings:
-        updated[CODE_WARNINGS] = list(dict.fromkeys([*environment.get(CODE_WARNINGS, ()), *warnings]))
+        updated["code_warnings"] = list(dict.fromkeys([*environment.get("code_warnings", ()), *warnings]))
     if updated != environment:
         record.write_environment(updated)
 

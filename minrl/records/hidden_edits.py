@@ -9,7 +9,7 @@ from typing import Any
 
 from minrl.core.masking import mask_certain_secrets
 from minrl.core.values import parse_scalar
-from minrl.records.directory import CHANGES_KEY
+from minrl.records.environment import TrialEnvironment
 
 _WORDS = r"(?i:key|token|pass|pw|secret|auth|bearer|cookie|credential|sig)"
 _SUSPECT_NAME = re.compile(_WORDS)
@@ -27,10 +27,10 @@ def find_hidden_edits(before: Mapping[str, Any], after: Mapping[str, Any]) -> di
     }
 
 
-def read_hidden_edits(environment: Mapping[str, Any]) -> dict[str, Any]:
+def read_hidden_edits(environment: TrialEnvironment) -> dict[str, Any]:
     """The first values of the settings with which a trial was resumed after such an edit."""
     former: dict[str, Any] = {}
-    for change in reversed(environment.get(CHANGES_KEY, ())):
+    for change in reversed(environment.get("changes", ())):
         for key, (old, new) in change.get("settings", {}).items():
             former |= find_hidden_edits({key: old}, {key: new})
     return former

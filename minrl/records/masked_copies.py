@@ -11,16 +11,13 @@ from minrl.core.files import CHECKSUM_KEY
 from minrl.core.keys import EVALUATIONS
 from minrl.core.masking import find_secrets, mask_digest, mask_secrets
 from minrl.records.directory import (
-    CHANGES_KEY,
-    CONFIG_CRC_KEY,
-    OVERRIDES_KEY,
     PROGRAM_KEY,
     TrialIdentity,
     TrialRecord,
     parse_config_yaml,
 )
 
-_SETTING_KEYS = (PROGRAM_KEY, CHANGES_KEY, OVERRIDES_KEY)  # the entries of environment.json that can have secrets
+_SETTING_KEYS = (PROGRAM_KEY, "changes", "given")  # the entries of environment.json that can have secrets
 
 
 def read_masked_file(record: TrialRecord, file: Path) -> bytes:
@@ -49,7 +46,7 @@ def mask_environment(environment: Mapping[str, Any]) -> dict[str, Any]:
     return {
         key: mask_secrets(value) if key in _SETTING_KEYS else value
         for key, value in environment.items()
-        if key not in (CHECKSUM_KEY, CONFIG_CRC_KEY)
+        if key not in (CHECKSUM_KEY, "config_crc32")
     }
 
 

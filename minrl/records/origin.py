@@ -15,7 +15,7 @@ from typing import Any
 
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json
-from minrl.records.directory import ORIGIN_FILE, ORIGIN_KEY, TrialRecord
+from minrl.records.directory import ORIGIN_FILE, TrialRecord
 
 History = tuple[tuple[int, str], ...]  # each version, after the number of steps that were done before it
 
@@ -175,4 +175,4 @@ def read_origin(trial: Path) -> Origin | None:
 def write_origin(record: TrialRecord, origin: Origin) -> None:
     record.write_json(ORIGIN_FILE, origin.to_dict())
     if (record.path / "environment.json").exists():  # a trunk gets its steps before its other files
-        record.write_environment({**record.environment(), ORIGIN_KEY: origin.digest})
+        record.update_environment({"origin": origin.digest})

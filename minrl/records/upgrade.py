@@ -10,6 +10,7 @@ from typing import Any
 
 from minrl.config.pretrained import HUB_NAMES
 from minrl.core import keys
+from minrl.records.environment import StoredWatchedFile, StoredWatchedFiles, TrialEnvironment
 from minrl.records.result_versions import RESULTS_VERSION
 
 # Up to 0.8, a trial recorded the label of the last correction that concerned it.
@@ -42,14 +43,15 @@ def upgrade_replaced_key(key: str) -> str:
     return key.removeprefix(REPLACED_PREFIX)
 
 
-def upgrade_environment(environment: dict[str, Any]) -> dict[str, Any]:
+def upgrade_environment(environment: TrialEnvironment) -> TrialEnvironment:
     """The content of environment.json, with the entries that trials record today."""
     if "inputs" not in environment and "task_code" in environment:
         hashes = {f"module {module}": digest for module, digest in environment["task_code"].items()}
         environment = {**environment, "inputs": {"hashes": hashes}}
-    if outputs := [*environment.get("written_files", ()), *(environment.get("program") or {}).get("wrote", ())]:
-        watched = environment.get("watched_files", {})
-        files = watched.get("files", {}) | {name: {"start": None, "is_redirected": True} for name in outputs}
+    command_outputs = environment["program"].get("wrote", []) if "program" in environment else []
+    if outputs := [*environment.get("written_files", ()), *command_outputs]:
+        watched = environment.get("watched_files") or StoredWatchedFiles(files={})
+        files = watched["files"] | {name: StoredWatchedFile(start=None, is_redirected=True) for name in outputs}
         environment = {**environment, "watched_files": {**watched, "files": files}}
     return environment
 
@@ -67,7 +69,7 @@ def has_known_trainer(label: object) -> bool:
     return label in (RESULTS_VERSION, *_BEFORE_EXACT_LORA, *_SINCE_EXACT_LORA)
 
 
-def find_outdated_reason(environment: Mapping[str, Any], read_settings: Callable[[], Mapping[str, Any]]) -> str | None:
+def find_outdated_reason(environment: TrialEnvironment, read_settings: Callable[[], Mapping[str, Any]]) -> str | None:
     """Why minrl may train a stored trial differently today, for the user; None if it would not.
 
     environment: the entries ``code_hash``, ``origin`` and ``episode_version`` of its environment.json.

@@ -13,7 +13,7 @@ from minrl.core.errors import ConfigError, MissingError
 from minrl.core.keys import EVALUATIONS
 from minrl.core.masking import MASK, is_masked, mask_certain_secrets
 from minrl.core.values import pluralize
-from minrl.records.directory import AVERAGED_POLICY_DIR, RESTORED_FROM_KEY, TrialRecord
+from minrl.records.directory import AVERAGED_POLICY_DIR, TrialRecord
 from minrl.records.plan import EMPTY_PLAN, read_plan
 from minrl.records.reevaluation import list_missing_evaluations, read_average_power, read_named_eval_settings
 from minrl.records.repair import find_record_damage
@@ -211,7 +211,7 @@ def has_saved_models(trial: Path, has_storage: bool) -> bool:
     if next(find_record_damage(record), None) is not None:  # it is repaired first, and its job reports missing weights
         return True
     if has_storage:
-        return not record.environment().get(RESTORED_FROM_KEY)
+        return not record.environment().get("restored_from")
     folders = ["policy"] if read_average_power(record) is None else ["policy", AVERAGED_POLICY_DIR]
     return all((trial / folder).is_dir() for folder in folders)
 

@@ -9,6 +9,7 @@ from typing import Any
 from minrl.config import TrialConfig
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.records.directory import TrialIdentity, TrialRecord
+from minrl.records.environment import TrialEnvironment
 from minrl.records.hidden_edits import find_hidden_edits
 from minrl.records.plan import EMPTY_PLAN, Plan, read_plan
 from minrl.sweeps.planning.ledger import list_trial_folders
@@ -58,7 +59,7 @@ class StoredTrial:
     folder: Path
     identity: TrialIdentity
     config: TrialConfig
-    environment: Mapping[str, Any]
+    environment: TrialEnvironment
     submitted_inputs: Mapping[str, str]
     submission: SubmissionRecord | None = None
     is_planned: bool = False

@@ -24,8 +24,6 @@ from minrl.core.nonfatal import warn_on_error
 from minrl.core.run_score import Measure
 from minrl.core.values import format_axis_values
 from minrl.records.directory import (
-    CODE_WARNINGS,
-    CRASH_COUNT_KEY,
     EVALUATING_DIR,
     PROGRAM_KEY,
     TRAINED_KEY,
@@ -34,6 +32,7 @@ from minrl.records.directory import (
     TrialRecord,
     TrialStatus,
 )
+from minrl.records.environment import TrialEnvironment
 from minrl.records.owner import read_current_phase, resolve_state
 from minrl.records.place import TrialPlace, read_trial_place
 from minrl.records.plan import EMPTY_PLAN, find_plan_file, list_sweep_folders, read_plan
@@ -416,9 +415,9 @@ def _build_trial_row(record: TrialRecord, entry: Mapping[str, Any], glance: bool
         updated_at=status.updated_at if status else None,
         is_outdated=is_outdated,
         phase=read_current_phase(record.path) if state is TrialState.running else None,
-        crash_count=(environment or {}).get(CRASH_COUNT_KEY, 0),
+        crash_count=(environment or {}).get("died", 0),
         ended_at=status.step if status and has_more_steps(status, entry["steps"]) else None,
-        warnings=(*loss_warnings, *(environment or {}).get(CODE_WARNINGS, ()), *signal_warnings),
+        warnings=(*loss_warnings, *(environment or {}).get("code_warnings", ()), *signal_warnings),
         place=read_trial_place(record.path, status.host) if status and not fault and state in _WITH_PLACE else None,
         is_damaged=fault is not None,
     )
@@ -455,7 +454,7 @@ def _lacks_evaluation(record: TrialRecord, entry: Mapping[str, Any]) -> bool:
         return False
 
 
-def _read_environment(record: TrialRecord) -> dict[str, Any] | None:
+def _read_environment(record: TrialRecord) -> TrialEnvironment | None:
     """None if the trial has not started, or if the file is lost."""
     try:
         return record.environment()

@@ -17,6 +17,7 @@ from minrl.config.compose import flatten_config
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import join_truncated, pluralize
+from minrl.records.environment import TrialEnvironment
 from minrl.records.hidden_edits import find_hidden_edits
 from minrl.records.origin import Origin
 from minrl.records.tracking.sending import MAX_PARAM_LENGTH
@@ -91,7 +92,9 @@ def _list_obstacles(archived: ArchivedTrial, trial: PlannedTrial) -> list[str]:
     if archived.row["state"] not in keys.ENDED:
         obstacles.append(f"the state {archived.row['state']}")
     if trial.config.program.command is None:
-        facts = {"code_hash": archived.row.get("code_hash"), "origin": archived.origin}
+        facts = TrialEnvironment(code_hash=archived.row.get("code_hash", ""))
+        if archived.origin is not None:
+            facts["origin"] = archived.origin.digest
         if reason := find_outdated_reason(facts, lambda: flatten_config(recipe.config)):
             obstacles.append(f"results of another trainer ({reason})")
     return obstacles

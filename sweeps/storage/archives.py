@@ -8,7 +8,7 @@ import shutil
 from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import pandas as pd
 import pyarrow as pa
@@ -23,17 +23,13 @@ from minrl.core import keys
 from minrl.core.files import RUNS_FORMAT_VERSION
 from minrl.records.checksums import write_checksums
 from minrl.records.directory import (
-    BASE_WEIGHTS_KEY,
-    HELDOUT_COUNT_KEY,
-    INPUTS_KEY,
-    MODEL_HASH_KEY,
     PROGRAM_KEY,
-    RESTORED_FROM_KEY,
     LifecycleState,
     MetricLine,
     TrialRecord,
     TrialStatus,
 )
+from minrl.records.environment import TrialEnvironment
 from minrl.records.origin import write_origin
 from minrl.records.reevaluation import FINGERPRINT_KEY, write_final_metrics
 from minrl.sweeps.planning.trials import PlannedTrial
@@ -141,7 +137,9 @@ def _fill_step_gaps(lines: Sequence[MetricLine]) -> list[MetricLine]:
     return filled
 
 
-def _build_environment(archived: ArchivedTrial, trial: PlannedTrial, solved: Mapping[int, pa.Table]) -> dict[str, Any]:
+def _build_environment(
+    archived: ArchivedTrial, trial: PlannedTrial, solved: Mapping[int, pa.Table]
+) -> TrialEnvironment:
     """The content of environment.json: where the trial was trained, not where it is restored."""
     row = {name: value for name, value in archived.row.items() if not pd.isna(value)}
     machine: Mapping[str, Any] = next(
@@ -156,15 +154,15 @@ def _build_environment(archived: ArchivedTrial, trial: PlannedTrial, solved: Map
     content = {
         **{name: machine.get(name) for name in _MACHINE_KEYS},
         **{name: row.get(name) for name in (*_CODE_AND_HARDWARE, "git_dirty", SYSTEM_TEXT)},
-        MODEL_HASH_KEY: row.get(keys.PARAM_CONTENTS),
-        BASE_WEIGHTS_KEY: row.get(keys.PARAM_BASE_WEIGHTS),
-        HELDOUT_COUNT_KEY: next(map(len, solved.values()), None),
+        "model_contents": row.get(keys.PARAM_CONTENTS),
+        "base_weights": row.get(keys.PARAM_BASE_WEIGHTS),
+        "heldout_problems": next(map(len, solved.values()), None),
         PROGRAM_KEY: command_fingerprint(program) if program.command is not None else None,
         "format": RUNS_FORMAT_VERSION,
-        INPUTS_KEY: {"hashes": dict(trial.inputs)} if trial.inputs and program.command is None else None,
-        RESTORED_FROM_KEY: Path(archived.runs.source).name,
+        "inputs": {"hashes": dict(trial.inputs)} if trial.inputs and program.command is None else None,
+        "restored_from": Path(archived.runs.source).name,
     }
-    return {name: value for name, value in content.items() if value is not None}
+    return cast(TrialEnvironment, {name: value for name, value in content.items() if value is not None})
 
 
 def _build_status(row: Mapping[Any, Any], trial: PlannedTrial, lines: Sequence[MetricLine]) -> TrialStatus:

@@ -114,5 +114,5 @@ def _copy_trial_folder(source: Path, target: Path, trial: PlannedTrial) -> None:
             shutil.copy2(source / name, staging_dir / name)
     record = TrialRecord(staging_dir)
     record.write_identity(trial.identity)
-    record.write_environment({**record.environment(), "taken_from": source.relative_to(target.parents[1]).parts[0]})
+    record.update_environment({"taken_from": source.relative_to(target.parents[1]).parts[0]})
     staging_dir.rename(target)

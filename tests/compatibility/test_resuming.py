@@ -11,7 +11,7 @@ from minrl.core.errors import ConfigError
 from minrl.records.directory import TrialRecord
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.running.submission import Submission, plan_sweep
-from minrl.trainer.recording.base_model import BASE_ID, base_model_metadata, find_recorded_base_id
+from minrl.trainer.recording.base_model import base_model_metadata, find_recorded_base_id
 from minrl.trainer.trial.run import run_trial
 from tests.compatibility.conftest import Stored
 
@@ -55,13 +55,13 @@ def test_a_trial_resumes_with_the_same_reference(interrupted: Submission) -> Non
     steps.close()
     *before, after = (line.metrics[keys.ROLLOUT_KL_K1] for line in record.metric_lines() if line.step)
     assert after < max(before)
-    assert record.environment()[BASE_ID] == BASE
+    assert record.environment()["base_id"] == BASE
 
 
 def test_a_record_cannot_name_a_folder_elsewhere(interrupted: Submission) -> None:
     trial = plan_sweep(interrupted).trials[1]
     record = TrialRecord(interrupted.sweep_dir / trial.directory)
-    record.write_environment({BASE_ID: "../fin"})
+    record.write_environment({"base_id": "../fin"})
     assert find_recorded_base_id(record, interrupted.runs_dir / ".bases") is None
 
 

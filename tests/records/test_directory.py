@@ -16,7 +16,6 @@ from minrl.config.compose import compose
 from minrl.core.errors import DamagedError
 from minrl.core.files import atomic_path, read_json, write_atomically
 from minrl.records.directory import (
-    CONFIG_CRC_KEY,
     LifecycleState,
     TrialIdentity,
     TrialRecord,
@@ -39,7 +38,7 @@ def _created(record: TrialRecord) -> TrialRecord:
 
 def test_invalid_config_is_reported_without_a_checksum(record: TrialRecord) -> None:
     environment = _created(record).environment()
-    record.write_environment({name: value for name, value in environment.items() if name != CONFIG_CRC_KEY})
+    record.write_environment({name: value for name, value in environment.items() if name != "config_crc32"})
     for text in ("a text", "- a list", "3", "seed: [1]", "no_such_key: 1"):
         (record.path / "config.yaml").write_text(text)
         with pytest.raises(DamagedError, match=r"config\.yaml is damaged"):

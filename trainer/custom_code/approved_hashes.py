@@ -1,6 +1,6 @@
 """Remembers which custom code has run in trials, by its hash, so that the user is asked only once about the same code.
 
-The environment.json of a trial holds, under `TASK_CODE_KEY`, the hash of each module outside the trainer that its task
+The environment.json of a trial holds, under ``task_code``, the hash of each module outside the trainer that its task
 runs.
 """
 
@@ -12,6 +12,7 @@ from typing import Any
 from minrl.config import TaskConfig
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
+from minrl.records.environment import TrialEnvironment
 from minrl.trainer.custom_code.loading import (
     find_module_file,
     is_python_file_name,
@@ -21,7 +22,6 @@ from minrl.trainer.custom_code.loading import (
 from minrl.trainer.custom_code.task_loading import modules_named_in_task_params, task_module_name
 from minrl.trainer.custom_code.trial_hashes import hash_reward_and_tool_modules, module_source_hash, task_source_hash
 
-TASK_CODE_KEY, CODE_FOLDER_KEY = "task_code", "task_code_folder"
 ALLOWED_CODE_FILE = ".allowed_code.json"  # in a runs folder: the hash of each module that the user has allowed to run
 
 
@@ -35,7 +35,7 @@ def hash_task_modules(task: TaskConfig) -> dict[str, str]:
     }
 
 
-def code_folder_entry(task: TaskConfig, trial: Path) -> dict[str, str]:
+def code_folder_entry(task: TaskConfig, trial: Path) -> TrialEnvironment:
     """The entry for the environment.json of a new trial: where its task's code was found, seen from its folder."""
     modules = [name.partition(":")[0] for name in list_task_code_names(task)]
     folder = next(
@@ -47,7 +47,7 @@ def code_folder_entry(task: TaskConfig, trial: Path) -> dict[str, str]:
         ),
         None,
     )
-    return {} if folder is None else {CODE_FOLDER_KEY: os.path.relpath(folder.resolve(), trial.resolve())}
+    return {} if folder is None else {"task_code_folder": os.path.relpath(folder.resolve(), trial.resolve())}
 
 
 def list_task_code_names(task: TaskConfig) -> list[str]:
@@ -89,7 +89,7 @@ def save_module_approval(module: str, file: Path, runs_dir: Path) -> None:
 
 
 def _read_code_hashes(environment: Path) -> dict[str, Any]:
-    hashes = read_json_or_empty(environment).get(TASK_CODE_KEY)
+    hashes = read_json_or_empty(environment).get("task_code")
     return hashes if isinstance(hashes, dict) else {}
 
 

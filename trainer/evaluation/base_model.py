@@ -16,7 +16,7 @@ from minrl.core.files import read_checksummed_json, write_checksummed_json
 from minrl.core.rollout import Group, Problem
 from minrl.core.seeds import derive_seed
 from minrl.records.cached_folders import BASE_RESPONSES_DIR, ensure_cached_folder
-from minrl.records.directory import BASE_WEIGHTS_KEY, TrialRecord
+from minrl.records.directory import TrialRecord
 from minrl.trainer.custom_code.dependencies import list_custom_source_files
 from minrl.trainer.custom_code.file_reads import list_loaded_files
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
@@ -43,7 +43,7 @@ class BaseModelEvaluation:
         current_environment = with_code_and_model_versions(collect_environment(), config)
         self._identity = {
             "base": base,
-            "weights": trial.environment().get(BASE_WEIGHTS_KEY),
+            "weights": trial.environment().get("base_weights"),
             "task": task_hash(config),
             **{name: current_environment.get(name) for name in ("code_hash", "versions", "hardware", "model_commits")},
         }

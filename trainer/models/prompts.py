@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from minrl.config.chat_template import CHAT_TEMPLATE_KEY
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.rollout import Problem, Turn
+from minrl.records.environment import TrialEnvironment
 from minrl.trainer.models.config_files import (
     TEMPLATE_DATE,
     RefusedError,
@@ -199,7 +200,7 @@ def extract_default_system_text(frame: str) -> str:
     return " ".join(words) if len(words) > 2 else ""  # fewer words are markers, such as ### Instruction:
 
 
-def build_prompt_frame_record(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> dict[str, str | None]:
+def build_prompt_frame_record(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> TrialEnvironment:
     """For a trial's record: the frame, and the system text that the template adds; None if the task sets one itself."""
     added = (
         extract_default_system_text(render_prompt_frame(tokenizer, replace(problem, turns=())))

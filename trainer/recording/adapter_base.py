@@ -10,7 +10,7 @@ from minrl.config.machine import ADAPTER_DIR
 from minrl.core.errors import ConfigError
 from minrl.core.file_hashes import hash_json
 from minrl.core.files import read_json
-from minrl.records.directory import BASE_WEIGHTS_KEY, MODEL_HASH_KEY, TrialRecord
+from minrl.records.directory import TrialRecord
 from minrl.trainer.recording.content_hashes import pretrained_model_hash, weights_hash
 
 
@@ -51,17 +51,17 @@ def _is_recorded_base_model(folder: Path, recorded: str, trial: TrialRecord) -> 
     if not (folder / "config.json").is_file():
         return False
     environment = trial.environment() if trial.exists else {}
-    if BASE_WEIGHTS_KEY in environment:
-        return bool(weights_hash(folder) == environment[BASE_WEIGHTS_KEY])
+    if "base_weights" in environment:
+        return bool(weights_hash(folder) == environment["base_weights"])
     if folder.name in (environment.get("model_commits") or ()):  # a pinned revision in the Hub's cache
         return True
-    if environment.get(MODEL_HASH_KEY) is None:
+    if environment.get("model_contents") is None:
         return folder == Path(recorded)
-    return bool(pretrained_model_hash(ModelConfig(path=str(folder.resolve()))) == environment[MODEL_HASH_KEY])
+    return bool(pretrained_model_hash(ModelConfig(path=str(folder.resolve()))) == environment["model_contents"])
 
 
 def _is_recorded_hub_model(name: str, trial: TrialRecord) -> bool:
-    return trial.environment().get(MODEL_HASH_KEY) in (None, hash_json({"hub": name}))
+    return trial.environment().get("model_contents") in (None, hash_json({"hub": name}))
 
 
 def _find_recorded_commit(name: str, trial: TrialRecord) -> str | None:

@@ -8,23 +8,22 @@ from pathlib import Path
 
 from minrl.config import needs_base_training
 from minrl.core.errors import ConfigError, DamagedError
-from minrl.records.directory import BASE_WEIGHTS_KEY, TrialRecord
+from minrl.records.directory import TrialRecord
+from minrl.records.environment import TrialEnvironment
 from minrl.trainer.recording.content_hashes import weights_hash
-
-BASE_ID = "base_id"  # in environment.json: the name of the trained base model's folder
 
 
 def find_recorded_base_id(record: TrialRecord, bases_dir: Path) -> str | None:
     """The id of the trial's trained base model; None if the record does not show it, or `bases_dir` lacks the model."""
     try:
-        base_id = str(record.environment().get(BASE_ID))
+        base_id = str(record.environment().get("base_id"))
     except DamagedError, FileNotFoundError:  # not begun, or to be repaired when it resumes
         return None
     is_id = re.fullmatch("[0-9a-f]{16}", base_id)  # a record must not name any other path
     return base_id if is_id and (bases_dir / base_id).is_dir() else None
 
 
-def base_model_metadata(record: TrialRecord, base: Path) -> dict[str, str]:
+def base_model_metadata(record: TrialRecord, base: Path) -> TrialEnvironment:
     """The id of the trained base model, and the hash of its weights, which also depend on the processor.
 
     Raises `ConfigError` if the trial has taken steps from other weights. Empty for a model that is not trained first.
@@ -32,9 +31,9 @@ def base_model_metadata(record: TrialRecord, base: Path) -> dict[str, str]:
     if not needs_base_training(record.config().model):
         return {}
     weights = weights_hash(base)
-    if record.environment().get(BASE_WEIGHTS_KEY, weights) != weights and record.metric_lines():
+    if record.environment().get("base_weights", weights) != weights and record.metric_lines():
         raise ConfigError(
             f"{record.path.name} began with other weights of its base model than {base} has now, so it cannot "
             "continue: restore that folder, or train it again with --retrain"
         )
-    return {BASE_ID: base.name, BASE_WEIGHTS_KEY: weights}
+    return {"base_id": base.name, "base_weights": weights}

@@ -5,11 +5,9 @@ import platform
 import re
 import socket
 import sys
-from collections.abc import Mapping
 from functools import cache
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
-from typing import Any
 
 from minrl.config import TrialConfig
 from minrl.config.hub import find_cached_model_commit
@@ -18,9 +16,10 @@ from minrl.core.files import RUNS_FORMAT_VERSION
 from minrl.core.host import available_cores
 from minrl.core.installation import installed_commit
 from minrl.core.package import OWN
+from minrl.records.environment import TrialEnvironment
 from minrl.records.repository import read_repository_state
 from minrl.records.result_versions import RESULTS_VERSION
-from minrl.trainer.custom_code.approved_hashes import TASK_CODE_KEY, hash_task_modules
+from minrl.trainer.custom_code.approved_hashes import hash_task_modules
 from minrl.trainer.custom_code.trial_hashes import hash_algorithm_modules
 
 COMMIT_ENV_VAR = (
@@ -43,7 +42,7 @@ RECORDED_PACKAGES = (
 )
 
 
-def collect_environment() -> dict[str, Any]:
+def collect_environment() -> TrialEnvironment:
     """The content of environment.json. It names GPUs only if torch is already imported."""
     gpus, cpu = list_gpu_names(), _cpu_model()
     commit, dirty = read_git_state()
@@ -65,7 +64,7 @@ def collect_environment() -> dict[str, Any]:
     }
 
 
-def with_code_and_model_versions(environment: Mapping[str, Any], config: TrialConfig) -> dict[str, Any]:
+def with_code_and_model_versions(environment: TrialEnvironment, config: TrialConfig) -> TrialEnvironment:
     """Copies an environment, and adds the hashes of custom code and the commit of a downloaded Hub model.
 
     `model_commits` lists every commit that the trial started or resumed with, because a model's owner may publish a new
@@ -76,11 +75,11 @@ def with_code_and_model_versions(environment: Mapping[str, Any], config: TrialCo
         commit = find_cached_model_commit(config.model.path)
     commits = list(environment.get("model_commits", ()))
     latest = commits[-1] if commits else None
-    extended = dict(environment)
+    extended = environment.copy()
     if commit is not None and commit != latest:
         extended["model_commits"] = [*commits, commit]
     if code := hash_task_modules(config.task) | hash_algorithm_modules(config):
-        extended[TASK_CODE_KEY] = code
+        extended["task_code"] = code
     return extended
 
 

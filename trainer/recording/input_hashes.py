@@ -5,7 +5,6 @@ A sweep copies code, but not data. So a trial compares its data with those of it
 
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any
 
 from minrl.config import ModelConfig, TaskConfig, TrialConfig
 from minrl.config.external_trainer import find_command_files
@@ -13,7 +12,8 @@ from minrl.config.trainings import list_trainings
 from minrl.core.errors import ConfigError
 from minrl.core.file_hashes import hash_files, hash_json
 from minrl.core.files import parse_user_path
-from minrl.records.directory import INPUTS_KEY, TrialRecord
+from minrl.records.directory import TrialRecord
+from minrl.records.environment import TrialEnvironment
 from minrl.records.file_changes import FileChanges, read_watched_files
 from minrl.trainer.custom_code import trial_hashes
 from minrl.trainer.custom_code.approved_hashes import hash_task_modules
@@ -78,21 +78,21 @@ def list_data_paths(config: TrialConfig) -> dict[str, Path]:
     return {label: path for label, path in paths if path.exists()}
 
 
-def input_hashes_entry(config: TrialConfig) -> dict[str, Any]:
+def input_hashes_entry(config: TrialConfig) -> TrialEnvironment:
     """The entry for the environment.json of a new trial, if it has any inputs."""
     input_hashes = hash_trial_inputs(config)
-    return {INPUTS_KEY: {"hashes": input_hashes}} if input_hashes else {}
+    return {"inputs": {"hashes": input_hashes}} if input_hashes else {}
 
 
-def find_changed_inputs(environment: Mapping[str, Any], config: TrialConfig, history: FileChanges) -> list[str]:
+def find_changed_inputs(environment: TrialEnvironment, config: TrialConfig, history: FileChanges) -> list[str]:
     """The inputs that differ from those with which a trial began, except for outputs. history: of its sweep."""
-    recorded = environment.get(INPUTS_KEY, {}).get("hashes", {})
+    recorded = environment.get("inputs", {}).get("hashes", {})
     current = hash_trial_inputs(config)
     changed = (label for label, digest in recorded.items() if current.get(label, digest) != digest)
     return [label for label in changed if not is_output(label, environment, history)]
 
 
-def is_output(label: str, environment: Mapping[str, Any], history: FileChanges) -> bool:
+def is_output(label: str, environment: TrialEnvironment, history: FileChanges) -> bool:
     """Whether this input is a file in a parameter that the trial's code writes."""
     if not label.startswith(FILE_KEY_PREFIX):
         return False

@@ -18,7 +18,7 @@ from minrl.core.file_versions import (
     read_file_versions,
 )
 from minrl.core.gpus import read_visible_gpus
-from minrl.records.directory import BASE_WEIGHTS_KEY, TrialRecord
+from minrl.records.directory import TrialRecord
 from minrl.records.origin import (
     UNKNOWN_VERSION,
     Origin,
@@ -40,7 +40,6 @@ from minrl.trainer.custom_code.file_reads import (
 )
 from minrl.trainer.custom_code.loading import get_code_search_folder
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
-from minrl.trainer.recording.base_model import BASE_ID
 from minrl.trainer.recording.content_hashes import pretrained_model_hash
 from minrl.trainer.recording.data_versions import hash_datasets
 from minrl.trainer.recording.environment import find_package_version, list_gpu_names
@@ -107,8 +106,8 @@ class OriginRecorder:
         }
         setup = describe_setup_versions(config, self._root) | describe_gpu(config)
         environment = record.environment()
-        if BASE_WEIGHTS_KEY in environment:
-            setup[f"the weights of base model {environment.get(BASE_ID, '')[:8]}"] = environment[BASE_WEIGHTS_KEY]
+        if "base_weights" in environment:
+            setup[f"the weights of base model {environment.get('base_id', '')[:8]}"] = environment["base_weights"]
         self._libraries = setup.keys()
         sources = list_custom_source_files(config) if self._has_custom_code else ()
         named = frozenset(name_project_file(path, self._root) for path in (*sources, *self._declared))

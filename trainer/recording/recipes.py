@@ -21,7 +21,7 @@ from minrl.core.masking import mask_certain_secrets, mask_secrets
 from minrl.core.package import stored_name
 from minrl.core.secret_names import Suspicion, rate_name
 from minrl.core.values import format_scalar, is_lossless_to_format
-from minrl.records.directory import INPUTS_KEY, MODEL_HASH_KEY
+from minrl.records.environment import TrialEnvironment
 from minrl.records.hidden_edits import find_hidden_edits, read_hidden_edits
 from minrl.trainer.custom_code.loading import split_function_names
 from minrl.trainer.custom_code.parameter_defaults import read_parameter_defaults
@@ -83,11 +83,11 @@ def build_recipe(config: TrialConfig) -> Recipe:
     return Recipe(config, inputs, SettingRules(defaults, frozenset(harmless)))
 
 
-def read_recipe(config: TrialConfig, environment: Mapping[str, Any]) -> Recipe:
+def read_recipe(config: TrialConfig, environment: TrialEnvironment) -> Recipe:
     """The recipe of a stored trial, from its config.yaml and its environment.json. Runs none of its code."""
-    inputs = dict(environment.get(INPUTS_KEY, {}).get("hashes", {}))
-    if environment.get(MODEL_HASH_KEY):
-        inputs[MODEL_INPUT] = environment[MODEL_HASH_KEY]
+    inputs = dict(environment.get("inputs", {}).get("hashes", {}))
+    if model_hash := environment.get("model_contents"):
+        inputs[MODEL_INPUT] = model_hash
     return Recipe(config, inputs, former=read_hidden_edits(environment))
 
 

@@ -18,16 +18,14 @@ from minrl.config.schema import TRUNKS_KEY
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.records.checksums import CHECKSUMS_FILE
 from minrl.records.directory import (
-    CHANGES_KEY,
-    CODE_WARNINGS,
     MIRROR_FILE,
-    OVERRIDES_KEY,
     LifecycleState,
     TrialIdentity,
     TrialRecord,
     TrialStatus,
 )
 from minrl.records.earlier_ends import save_earlier_end
+from minrl.records.environment import StoredChange
 from minrl.records.file_changes import FileChanges
 from minrl.records.reevaluation import delete_final_evaluation
 from minrl.records.upgrade import find_outdated_reason
@@ -60,9 +58,9 @@ def find_trial_to_resume(
     for record in sorted(records, key=lambda candidate: candidate.path.stat().st_mtime, reverse=True):
         try:
             recorded, environment = record.config(), record.environment()
-            given = environment.get(OVERRIDES_KEY, overrides)
+            given = environment.get("given", overrides)
             named = {TRUNKS_KEY, *(override_key(override) for override in overrides if override not in given)}
-            changes = find_changed_defaults(recorded, compose(given)) if OVERRIDES_KEY in environment else []
+            changes = find_changed_defaults(recorded, compose(given)) if "given" in environment else []
             resumed = keep_recorded_defaults(config, changes, named)
             stored, planned = read_recipe(recorded, environment), build_recipe(resumed)
             edits = [label for label in diff_inputs(stored, planned) if not is_output(label, environment, file_changes)]
@@ -89,7 +87,7 @@ def update_record_for_resume(record: TrialRecord, config: TrialConfig) -> TrialS
         save_earlier_end(record, status.step, config.trainer.keep_earlier_models)
     settings = diff_configs(record.config(), config)
     if settings:
-        _record_change(record, status, {"settings": settings})
+        _record_change(record, status, settings)
         if status is not None and status.step:
             _record_setting_warnings(record, settings.keys() & settings_read_by_custom_code(config), status.step)
         record.write_config(config)
@@ -110,7 +108,7 @@ def _record_setting_warnings(record: TrialRecord, settings: Collection[str], ste
     for key in sorted(settings):
         environment = record.environment()
         line = f"custom code reads {key}, which changed after step {step}. Use algorithm.step_params for such values"
-        record.write_environment({**environment, CODE_WARNINGS: [*environment.get(CODE_WARNINGS, ()), line]})
+        record.write_environment({**environment, "code_warnings": [*environment.get("code_warnings", ()), line]})
 
 
 def why_results_outdated(record: TrialRecord) -> str | None:
@@ -126,7 +124,7 @@ def has_more_steps(status: TrialStatus, steps: int) -> bool:
     return status.state is LifecycleState.done and status.reason is None and status.step < steps
 
 
-def _record_change(record: TrialRecord, status: TrialStatus | None, details: Mapping[str, Any]) -> None:
+def _record_change(record: TrialRecord, status: TrialStatus | None, settings: Mapping[str, Any]) -> None:
     environment = record.environment()
-    change = {"step": status.step if status else 0, "at": round(time.time(), 3), **details}
-    record.write_environment({**environment, CHANGES_KEY: [*environment.get(CHANGES_KEY, ()), change]})
+    change = StoredChange(step=status.step if status else 0, at=round(time.time(), 3), settings=dict(settings))
+    record.write_environment({**environment, "changes": [*environment.get("changes", ()), change]})

@@ -3,10 +3,6 @@
 from collections.abc import Mapping, Sequence
 
 from minrl.core.file_hashes import hash_json
-from minrl.records.directory import (
-    CODE_WARNINGS,
-    INPUTS_KEY,
-)
 from minrl.records.file_changes import WatchedFile, WatchedFiles, record_watched_files
 from minrl.trainer.custom_code.isolation import SideEffectMonitor, reset_custom_modules
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
@@ -51,12 +47,12 @@ class CustomCodeChecks(TrialCallback):
             return
         environment = trial.record.environment()
         changed = self._monitor.list_changed_files()
-        other_warnings = set(environment.get(CODE_WARNINGS, ())) - set(self._no_effect_warnings)
+        other_warnings = set(environment.get("code_warnings", ())) - set(self._no_effect_warnings)
         lines = self._monitor.warnings(differs) if changed or not other_warnings else []
         starts = self._monitor.files
         files = {key: WatchedFile(starts.get(key), key in changed) for key in (*starts, *changed)}
         if files or lines:
-            hashes = environment.get(INPUTS_KEY, {}).get("hashes", {})
+            hashes = environment.get("inputs", {}).get("hashes", {})
             code = hash_json({label: digest for label, digest in hashes.items() if label.startswith(MODULE_PREFIX)})
             record_watched_files(trial.record, WatchedFiles(code, files), lines)
 
@@ -66,7 +62,9 @@ class CustomCodeChecks(TrialCallback):
         if lines != self._no_effect_warnings:
             environment = trial.record.environment()
             other_warnings = [
-                line for line in environment.get(CODE_WARNINGS, ()) if line not in self._no_effect_warnings
+                line for line in environment.get("code_warnings", ()) if line not in self._no_effect_warnings
             ]
-            trial.record.write_environment({**environment, CODE_WARNINGS: list(dict.fromkeys(other_warnings + lines))})
+            trial.record.write_environment(
+                {**environment, "code_warnings": list(dict.fromkeys(other_warnings + lines))}
+            )
             self._no_effect_warnings = lines

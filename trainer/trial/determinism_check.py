@@ -27,7 +27,6 @@ from minrl.trainer.trial.state import RunningTrial
 
 log = logging.getLogger(__name__)
 
-_SECONDS_KEY = "rehearsal_s"  # in environment.json
 NOT_CHECKED = "not checked"  # recorded for a trial that did not ask for the check
 
 
@@ -58,7 +57,7 @@ class DeterminismCheck(TrialCallback):
         environment = trial.record.environment()
         step = trial.progress.step + 1
         is_untested = (
-            config.algorithm.step is not None and _SECONDS_KEY not in environment and step <= config.trainer.steps
+            config.algorithm.step is not None and "rehearsal_s" not in environment and step <= config.trainer.steps
         )
         environment["deterministic"] = NOT_CHECKED
         if not (config.trainer.deterministic or is_untested):
@@ -71,7 +70,7 @@ class DeterminismCheck(TrialCallback):
             environment["deterministic"] = str(check)
             if check.differs:
                 log.warning("trainer.deterministic: a step taken twice %s", check)
-        trial.record.write_environment(environment | {_SECONDS_KEY: round(check.seconds, 3)})
+        trial.record.write_environment(environment | {"rehearsal_s": round(check.seconds, 3)})
         self._code_checks.reset_after_test_step(trial, check.differs)
 
 

@@ -22,7 +22,7 @@ from minrl.core.allocator import release_memory
 from minrl.core.errors import ConfigError
 from minrl.core.rollout import Group, Problem, Rollout
 from minrl.core.seeds import derive_seed
-from minrl.records.directory import AVERAGED_POLICY_DIR, CODE_WARNINGS
+from minrl.records.directory import AVERAGED_POLICY_DIR
 from minrl.records.reevaluation import read_average_power, read_final_eval_settings
 from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.custom_code.stop_signals import confirm_custom_results
@@ -121,8 +121,8 @@ def _evaluate_base_greedy(trial: RunningTrial, size: EvaluationSize) -> dict[str
 def _record_greedy_error(trial: RunningTrial, error: ConfigError, is_base: bool = False) -> None:
     """Adds it to the warnings about custom code, which the command that runs the trial prints."""
     environment = trial.record.environment()
-    warnings = [*environment.get(CODE_WARNINGS, ()), describe_greedy_error(error, is_base)]
-    trial.record.write_environment({**environment, CODE_WARNINGS: list(dict.fromkeys(warnings))})
+    warnings = [*environment.get("code_warnings", ()), describe_greedy_error(error, is_base)]
+    trial.record.write_environment({**environment, "code_warnings": list(dict.fromkeys(warnings))})
 
 
 def _evaluate_base(

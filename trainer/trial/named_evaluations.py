@@ -22,8 +22,6 @@ from minrl.core.errors import ConfigError
 from minrl.core.rollout import Group
 from minrl.records.directory import (
     AVERAGED_POLICY_DIR,
-    BASE_WEIGHTS_KEY,
-    MODEL_HASH_KEY,
     LifecycleState,
     TrialRecord,
     TrialStatus,
@@ -216,7 +214,7 @@ def _find_base_model(record: TrialRecord, bases_dir: Path) -> tuple[str, Path] |
     config, recorded = record.config(), record.environment()
     if needs_base_training(config.model):
         trained_id = find_recorded_base_id(record, bases_dir)
-        if trained_id is None or recorded.get(BASE_WEIGHTS_KEY) not in (None, weights_hash(bases_dir / trained_id)):
+        if trained_id is None or recorded.get("base_weights") not in (None, weights_hash(bases_dir / trained_id)):
             return None
         return trained_id, bases_dir / trained_id
     try:
@@ -224,4 +222,4 @@ def _find_base_model(record: TrialRecord, bases_dir: Path) -> tuple[str, Path] |
         base_id, base_path = base_model_hash(config), ensure_base_model(config, bases_dir)
     except ConfigError:
         return None
-    return (base_id, base_path) if recorded.get(MODEL_HASH_KEY) in (None, base_id) else None
+    return (base_id, base_path) if recorded.get("model_contents") in (None, base_id) else None

@@ -6,13 +6,11 @@ from minrl.core.gitignore import ignore_in_git_if_new
 from minrl.core.keys import SINGLE
 from minrl.records.abandoned import move_aside
 from minrl.records.directory import (
-    CRASH_COUNT_KEY,
-    MODEL_HASH_KEY,
-    OVERRIDES_KEY,
     LifecycleState,
     TrialRecord,
     TrialStatus,
 )
+from minrl.records.environment import TrialEnvironment
 from minrl.records.repair import repair_trial_record
 from minrl.trainer.custom_code.approved_hashes import code_folder_entry
 from minrl.trainer.custom_code.isolation import reset_custom_modules
@@ -46,20 +44,20 @@ def open_record(setup: TrialSetup) -> tuple[TrialRecord, TrialStatus | None]:
     if status is not None and status.state.final:
         return record, status
     if not record.exists:
-        metadata = {
+        metadata: TrialEnvironment = {
             **collect_environment(),
-            MODEL_HASH_KEY: pretrained_model_hash(config.model),
+            "model_contents": pretrained_model_hash(config.model),
             **input_hashes_entry(config),
             **code_folder_entry(config.task, setup.path),
         }
         if setup.overrides is not None:
-            metadata[OVERRIDES_KEY] = list(setup.overrides)
+            metadata["given"] = list(setup.overrides)
         if setup.path.parent.name == SINGLE and not any(setup.path.parent.glob("*/trial.json")):
             ignore_in_git_if_new(setup.path.parent)
         record.create(config, setup.identity, metadata)
     if status is not None and status.state is LifecycleState.running:  # its last process died silently
         recorded = record.environment()
-        record.write_environment({**recorded, CRASH_COUNT_KEY: recorded.get(CRASH_COUNT_KEY, 0) + 1})
+        record.write_environment({**recorded, "died": recorded.get("died", 0) + 1})
     return record, status
 
 
@@ -111,7 +109,7 @@ def _load_newest_state(trial: RunningTrial) -> None:
         raise MachineError(f"the checkpoint of {record.path} was damaged: run the same command again")
 
 
-def _describe_environment(trial: RunningTrial) -> dict[str, object]:
+def _describe_environment(trial: RunningTrial) -> TrialEnvironment:
     """The recorded environment, with what is known only after the model is loaded."""
     record = trial.record
     # This is what the model's template adds by itself. No sample shows it.

@@ -65,7 +65,7 @@ def write_rehearsal_report(rehearsal: Rehearsal, configs: Sequence[TrialConfig])
         "failures": [_abbreviate_home(line) for line in failures],
         "warnings": [IN_THE_LOG for _ in rehearsal.warnings],
         "not_checked": [_abbreviate_home(line) for line in rehearsal.not_checked],
-        "machine": {**{name: machine[name] for name in MACHINE_FIELDS}, "memory_bytes": read_host_memory().limit},
+        "machine": {**{name: machine.get(name) for name in MACHINE_FIELDS}, "memory_bytes": read_host_memory().limit},
     }
     write_json(rehearsal.report, mask_secrets(content))
 

@@ -27,14 +27,9 @@ from minrl.core.run_score import (
 )
 from minrl.core.values import select_evenly
 from minrl.records.directory import (
-    BASE_WEIGHTS_KEY,
-    CRASH_COUNT_KEY,
     GROUPS_DIR,
-    HELDOUT_COUNT_KEY,
     MIRROR_FILE,
-    MODEL_HASH_KEY,
     ORIGIN_FILE,
-    ORIGIN_KEY,
     REHEARSALS_DIR,
     LifecycleState,
     MetricLine,
@@ -42,6 +37,7 @@ from minrl.records.directory import (
     TrialRecord,
     list_saved_steps,
 )
+from minrl.records.environment import TrialEnvironment
 from minrl.records.owner import resolve_state
 from minrl.records.reevaluation import (
     FINGERPRINT_KEY,
@@ -177,10 +173,13 @@ def read_run_settings(record: TrialRecord) -> dict[str, Any]:
     return build_run_settings(flatten_config(record.config()), record.environment())
 
 
-def build_run_settings(settings: Mapping[str, Any], environment: Mapping[str, Any]) -> dict[str, Any]:
+def build_run_settings(settings: Mapping[str, Any], environment: TrialEnvironment) -> dict[str, Any]:
     """The settings of a run, from its flattened configuration and its environment.json. Secrets are masked."""
-    hashes = {keys.PARAM_CONTENTS: MODEL_HASH_KEY, keys.PARAM_BASE_WEIGHTS: BASE_WEIGHTS_KEY}
-    recorded = {key: environment[name] for key, name in hashes.items() if environment.get(name) is not None}
+    hashes = {
+        keys.PARAM_CONTENTS: environment.get("model_contents"),
+        keys.PARAM_BASE_WEIGHTS: environment.get("base_weights"),
+    }
+    recorded = {key: digest for key, digest in hashes.items() if digest is not None}
     if settings.get("program.command") is not None:  # another trainer does not read minrl's settings
         prefixes: tuple[str, ...] = ("program.", "resources.", "seed")
         if settings.get("evaluation.tuning"):
@@ -233,12 +232,12 @@ def read_evaluation_tags(record: TrialRecord) -> dict[str, str]:
 
 def build_run_tags(
     settings: Mapping[str, Any],
-    environment: Mapping[str, Any],
+    environment: TrialEnvironment,
     identity: TrialIdentity,
     parent_run_id: str | None = None,
 ) -> dict[str, str]:
     """The tags of a run, from its flattened configuration, its environment.json and its identity."""
-    names = build_run_description(_mask_settings(settings), environment.get(HELDOUT_COUNT_KEY))
+    names = build_run_description(_mask_settings(settings), environment.get("heldout_problems"))
     tags = {
         keys.TAG_KIND: "rehearsal" if identity.sweep == REHEARSALS_DIR else "trial",  # readers take only trials
         keys.TAG_SWEEP: identity.sweep,
@@ -252,14 +251,14 @@ def build_run_tags(
         keys.TAG_GIT_DIRTY: str(bool(environment.get("git_dirty"))).lower(),
         keys.TAG_CODE_HASH: environment.get("code_hash"),
         keys.TAG_HARDWARE: environment.get("hardware"),
-        keys.TAG_ORIGIN: environment.get(ORIGIN_KEY),
+        keys.TAG_ORIGIN: environment.get("origin"),
         keys.TAG_PARENT: parent_run_id,
         keys.TAG_MODEL: names.model,
         keys.TAG_TASK: names.task,
         keys.TAG_HELDOUT: names.heldout,
         keys.TAG_SYSTEM_TEXT: _format_system_text(environment.get("system_text")),
         keys.TAG_DETERMINISTIC: environment.get("deterministic"),
-        keys.TAG_DIED: environment.get(CRASH_COUNT_KEY),
+        keys.TAG_DIED: environment.get("died"),
     }
     return {key: str(value) for key, value in tags.items() if value is not None}
 

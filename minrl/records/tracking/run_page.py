@@ -11,14 +11,14 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from minrl.config.run_names import append_final_problem_count
 from minrl.core import keys
 from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import DamagedError
 from minrl.core.masking import mask_secrets
-from minrl.records.directory import GROUPS_DIR, INPUTS_KEY, LifecycleState, MetricLine, TrialRecord
+from minrl.records.directory import GROUPS_DIR, LifecycleState, MetricLine, TrialRecord
 from minrl.records.earlier_ends import ENDS_DIR, list_earlier_end_steps
 from minrl.records.log import LOG_FILE
 from minrl.records.masked_copies import mask_file_content, read_masked_file
@@ -102,18 +102,18 @@ def _send_datasets(client: MlflowClient, run: Run, record: TrialRecord, source: 
 
     if run.inputs is not None and run.inputs.dataset_inputs:
         return
-    recorded = record.environment().get(INPUTS_KEY, {}).get("hashes", {})
+    recorded = record.environment().get("inputs", {}).get("hashes", {})
     hashes = {label: digest for label, digest in recorded.items() if label.startswith("task.params.")}
     if record.config().program.command is not None:
         hashes = dict(source.inputs) if source else {}
-    datasets = [
+    datasets: list[tuple[str, str, str, dict[str, Any]]] = [
         (label.removeprefix("task.params."), digest, "local", {"uri": label.rpartition("=")[2]})
         for label, digest in hashes.items()
     ]
     if not datasets and record.config().program.command is None:
         task = record.config().task
         digest = compute_checksum(json.dumps([task.name, mask_secrets(task.params)], sort_keys=True))
-        datasets = [(record.names().task, digest, "code", {"tags": {"task": task.name}})]
+        datasets = [(record.names().task or task.name, digest, "code", {"tags": {"task": task.name}})]
     inputs = [
         DatasetInput(Dataset(name[:MAX_DATASET_NAME_LENGTH], digest[:MAX_DIGEST_LENGTH], kind, json.dumps(origin)))
         for name, digest, kind, origin in datasets

@@ -19,7 +19,6 @@ from minrl.records.checksums import (
 )
 from minrl.records.directory import (
     ORIGIN_FILE,
-    ORIGIN_KEY,
     POLICIES_DIR,
     SUPERSEDED_DIR,
     LifecycleState,
@@ -115,7 +114,7 @@ class _TrialCheck:
     def _find_origin_fault(self) -> Iterator[FileFault]:
         file, digest = self._path / ORIGIN_FILE, None
         with suppress(DamagedError, FileNotFoundError):  # reported above
-            digest = self._record.environment().get(ORIGIN_KEY)
+            digest = self._record.environment().get("origin")
         if _read_intact_origin(file) is not None or (digest is None and not file.exists()):
             return
         others = map(_read_intact_origin, sorted(self._trial.parent.glob(f"*/{ORIGIN_FILE}")))

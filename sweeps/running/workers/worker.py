@@ -18,7 +18,7 @@ from rich.console import Console
 from minrl.core.errors import DamagedError, MachineError
 from minrl.core.nonfatal import open_display, warn_on_error
 from minrl.core.values import pluralize
-from minrl.records.directory import CRASH_COUNT_KEY, EVALUATING_DIR, LifecycleState, TrialRecord, TrialStatus
+from minrl.records.directory import EVALUATING_DIR, LifecycleState, TrialRecord, TrialStatus
 from minrl.records.origin_differences import read_open_edits, read_stale_caches
 from minrl.records.plan import EMPTY_PLAN, Plan
 from minrl.records.repair import read_status_despite_loss
@@ -507,7 +507,7 @@ def record_process_death(trial: Path) -> None:
         status = job.status()
         if status is not None and status.state is LifecycleState.running:
             environment = record.environment()
-            record.write_environment({**environment, CRASH_COUNT_KEY: environment.get(CRASH_COUNT_KEY, 0) + 1})
+            record.write_environment({**environment, "died": environment.get("died", 0) + 1})
             job.write_status(replace(status, state=LifecycleState.interrupted))
 
 

@@ -7,10 +7,9 @@ that it started with are the same, except for outputs (`records.file_changes`).
 import os
 import re
 import shlex
-from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Final
 
 from minrl.config import TrialConfig
 from minrl.config.external_trainer import (
@@ -23,12 +22,13 @@ from minrl.core.code_copy import (
     find_copied_source,
 )
 from minrl.core.file_hashes import hash_files, hash_json
-from minrl.records.directory import CODE_WARNINGS, PROGRAM_KEY, TrialRecord
-from minrl.records.file_changes import WATCHED_KEY, FileChanges, read_watched_files
+from minrl.records.directory import PROGRAM_KEY, TrialRecord
+from minrl.records.environment import StoredCommand, TrialEnvironment
+from minrl.records.file_changes import FileChanges, read_watched_files
 from minrl.trainer.recording.content_hashes import command_fingerprint
 from minrl.trainer.recording.project_files import is_script
 
-NAMED_FILES_KEY = "named"  # in the entry `PROGRAM_KEY` of environment.json
+NAMED_FILES_KEY: Final = "named"  # in the entry `PROGRAM_KEY` of environment.json
 LABEL_INPUT = "the label of the variant"  # among the inputs of a command that has {variant}
 CONFIG_SUFFIXES = (".yaml", ".yml", ".toml", ".ini", ".cfg", ".gin")
 MAX_CODE_BYTES = 2**20
@@ -115,15 +115,15 @@ def _is_input_file(name: str, path: Path) -> bool:
     return not is_program and is_readable
 
 
-def describe_command_inputs(config: TrialConfig, variant: str) -> dict[str, Any]:
+def describe_command_inputs(config: TrialConfig, variant: str) -> StoredCommand:
     """The entry `PROGRAM_KEY` of environment.json: the command, and the hashes of its files."""
     return {**command_fingerprint(config.program), NAMED_FILES_KEY: hash_command_files(config, variant)}
 
 
-def read_command_inputs(environment: Mapping[str, Any]) -> dict[str, str]:
+def read_command_inputs(environment: TrialEnvironment) -> dict[str, str]:
     """The hashes of the named files with which a trial began."""
-    program = environment.get(PROGRAM_KEY) or {}
-    return {**program.get("files", {}), **program.get(NAMED_FILES_KEY, {})}
+    program = environment.get(PROGRAM_KEY)
+    return {**program["files"], **program.get(NAMED_FILES_KEY, {})} if program else {}
 
 
 def describe_label(config: TrialConfig, variant: str) -> dict[str, str]:
@@ -133,12 +133,14 @@ def describe_label(config: TrialConfig, variant: str) -> dict[str, str]:
 
 def record_input_files(record: TrialRecord, config: TrialConfig) -> None:
     """Records the files with which a trial starts from the beginning, and forgets what earlier attempts have seen."""
-    environment = {key: value for key, value in record.environment().items() if key not in (WATCHED_KEY, CODE_WARNINGS)}
+    environment = record.environment()
+    environment.pop("watched_files", None)
+    environment.pop("code_warnings", None)
     record.write_environment({**environment, PROGRAM_KEY: describe_command_inputs(config, record.identity().variant)})
 
 
 def list_changed_inputs(
-    environment: Mapping[str, Any], config: TrialConfig, variant: str, history: FileChanges
+    environment: TrialEnvironment, config: TrialConfig, variant: str, history: FileChanges
 ) -> list[str]:
     """The named files that differ from those with which a trial began, except for outputs."""
     watched = read_watched_files(environment)

@@ -126,8 +126,11 @@ def _needs_evaluation(config: TrialConfig, record: TrialRecord) -> bool:
 
 def _record_training_end(record: TrialRecord, end: EarlyStop | None) -> None:
     """Records how training has ended, for attempts that only evaluate."""
-    others = {key: value for key, value in record.environment().items() if key != TRAINED_KEY}
-    record.write_environment(others | ({} if end is None else {TRAINED_KEY: {"reason": end.reason}}))
+    environment = record.environment()
+    environment.pop(TRAINED_KEY, None)
+    if end is not None:
+        environment[TRAINED_KEY] = {"reason": end.reason}
+    record.write_environment(environment)
 
 
 def _restart_from_scratch(

@@ -12,7 +12,7 @@ from mlflow import MlflowClient
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 from minrl.records import system_metrics
-from minrl.records.directory import INPUTS_KEY, MIRROR_FILE, LifecycleState, MetricLine
+from minrl.records.directory import MIRROR_FILE, LifecycleState, MetricLine
 from minrl.records.reevaluation import write_final_metrics
 from minrl.records.source import TrialSource, list_private_files, read_trial_source, write_trial_source
 from minrl.records.tracking.mirror import MlflowMirror
@@ -37,7 +37,7 @@ def test_a_run_has_its_source_data_accuracy_and_memory(ended, send, store_uri, m
     record = ended()
     write_trial_source(record.path, TrialSource("user1", "week.yaml", "a" * 40, False), {"/project/ideas.py": b"x = 1"})
     hashes = {"task.params.train=sums.csv": "d" * 16, "module ideas": "e" * 16}
-    record.write_environment({**record.environment(), INPUTS_KEY: {"hashes": hashes}})
+    record.write_environment({**record.environment(), "inputs": {"hashes": hashes}})
     accuracies = {"final/all/average_at_8": 0.25, "averaged/all/average_at_8": 0.5}
     write_final_metrics(record, MetricLine(3, 2_000_000, accuracies), {})
     monkeypatch.setattr(system_metrics, "FIRST_PAUSE_S", 0.01)

@@ -17,7 +17,7 @@ import yaml
 
 from minrl.core.code_copy import read_from_copy
 from minrl.core.copy_importer import CopyImporter
-from minrl.records.directory import MODEL_HASH_KEY, LifecycleState, TrialRecord, TrialStatus
+from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus
 from minrl.records.owner import lock_trial_dir, run_heartbeat
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.sweeps.file.spec import SPECS_DIR
@@ -148,7 +148,7 @@ class Study:
                 record.create(
                     config,
                     identity,
-                    {"code_hash": RESULTS_VERSION, MODEL_HASH_KEY: None, **input_hashes_entry(config)},
+                    {"code_hash": RESULTS_VERSION, "model_contents": None, **input_hashes_entry(config)},
                 )
                 record.append_metrics(0, {ACCURACY: 0.0})
             update_record_for_resume(record, config)

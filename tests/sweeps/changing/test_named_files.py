@@ -7,7 +7,6 @@ import sys
 import pytest
 
 from minrl.records.directory import PROGRAM_KEY, TrialRecord
-from minrl.records.file_changes import WATCHED_KEY
 from minrl.records.source import list_private_files
 from tests.sweeps.changing.cheap_trainer import Study
 from tests.sweeps.changing.shell_study import COMMAND, TRAIN, ShellStudy
@@ -121,7 +120,7 @@ def test_an_output_of_an_earlier_release_keeps_the_trial(study):
     study.command, study.variants = "bash train.sh {file} {dir} {seed}", {"a": {"file": "conf.yaml"}}
     study.submit()
     record, ids = TrialRecord(study.rows()[0].path), study.list_ids()
-    environment = {key: value for key, value in record.environment().items() if key != WATCHED_KEY}
+    environment = {key: value for key, value in record.environment().items() if key != "watched_files"}
     environment[PROGRAM_KEY]["wrote"] = ["conf.yaml"]
     record.write_environment(environment)
     study.write({"conf.yaml": "written"})

@@ -9,7 +9,7 @@ from minrl.api import consent
 from minrl.api.consent import collect_allowed_modules
 from minrl.config import AlgorithmConfig, TaskConfig, TrialConfig
 from minrl.core.errors import ConfigError
-from minrl.trainer.custom_code.approved_hashes import TASK_CODE_KEY, hash_task_modules
+from minrl.trainer.custom_code.approved_hashes import hash_task_modules
 from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
 from tests.conftest import Minrl
 
@@ -25,7 +25,7 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def ran(runs: Path, code: dict[str, str]) -> None:
     trial = runs / "sweep" / "trial"
     trial.mkdir(parents=True)
-    (trial / "environment.json").write_text(json.dumps({TASK_CODE_KEY: code}))
+    (trial / "environment.json").write_text(json.dumps({"task_code": code}))
 
 
 def test_code_that_a_trial_here_has_run_may_run_again_until_it_changes(here: Path, monkeypatch) -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
-from minrl.records.directory import MODEL_HASH_KEY, TrialIdentity, TrialRecord
+from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.recording.adapter_base import find_adapter_base_model
 from minrl.trainer.recording.content_hashes import _model_folder_hash, pretrained_model_hash
 
@@ -22,7 +22,7 @@ def write_trial(project, base, **environment):
     trial.create(
         config,
         TrialIdentity("single", "grpo", 0, "0" * 16),
-        {MODEL_HASH_KEY: pretrained_model_hash(config.model), **environment},
+        {"model_contents": pretrained_model_hash(config.model), **environment},
     )
     (trial.path / "policy" / "adapter").mkdir(parents=True)
     (trial.path / "policy/adapter/adapter_config.json").write_text(json.dumps({"base_model_name_or_path": str(base)}))

@@ -32,7 +32,7 @@ def test_training_data_count_for_an_evaluation_if_the_held_out_problems_are_part
         (tmp_path / name).write_text("old")
     held_out = [f"task.params.eval.h={tmp_path / 'held'}"] * has_held_out_set
     config = compose(["algorithm=grpo", "task=math", f"task.params.train={tmp_path / 'train'}", *held_out])
-    environment = {input_hashes.INPUTS_KEY: {"hashes": hash_trial_inputs(config)}}
+    environment = {"inputs": {"hashes": hash_trial_inputs(config)}}
     (tmp_path / "train").write_text("new")
     input_hashes.hash_path_contents.cache_clear()
     record = SimpleNamespace(environment=lambda: environment, path=tmp_path / "trial")

@@ -10,7 +10,7 @@ from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.files import RUNS_FORMAT_VERSION, write_checksummed_json
-from minrl.records.directory import CHANGES_KEY, OVERRIDES_KEY, LifecycleState, TrialIdentity, TrialRecord
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.trainer.recording import trial_ids
 from minrl.trainer.recording.recorded_defaults import find_changed_defaults, keep_recorded_defaults
@@ -78,7 +78,7 @@ def test_extended_trial_equals_an_uninterrupted_one(
     assert _numbers(record) == _numbers(at_once)
     weights = (record.path / "policy" / "model.safetensors").read_bytes()
     assert weights == (at_once.path / "policy" / "model.safetensors").read_bytes() != policy
-    [change] = record.environment()[CHANGES_KEY]
+    [change] = record.environment()["changes"]
     assert (change["step"], change["settings"]) == (3, {"trainer.steps": [3, 6]})
     assert record.config() == long
 
@@ -94,7 +94,7 @@ def test_a_trial_that_needs_too_much_memory_continues_with_smaller_micro_batches
     assert identity.trial_id == _identity(smaller).trial_id, "the folder has no name of a trial's"
     record = _run(resumed, record.path, bases_dir)
     assert [line.step for line in record.metric_lines()] == [0, 1, 2, 3, 4]
-    [change] = record.environment()[CHANGES_KEY]
+    [change] = record.environment()["changes"]
     assert (change["step"], change["settings"]) == (2, {"engine.micro_batch_tokens": [4096, 64]})
 
 
@@ -110,7 +110,7 @@ WRITTEN = ["algorithm=grpo", "seed=1"]
 def test_recorded_overrides_decide_which_trial_resumes(tmp_path: Path) -> None:
     """As if a later release had another learning rate by default: the trial keeps its own until the user changes it."""
     former = compose([*WRITTEN, "optim.lr=0.5"])
-    begun = _begin(tmp_path, former, code_hash=RESULTS_VERSION, **{OVERRIDES_KEY: WRITTEN})
+    begun = _begin(tmp_path, former, code_hash=RESULTS_VERSION, **{"given": WRITTEN})
     config = compose(WRITTEN)
     assert find_trial_to_resume(tmp_path, _identity(config), config, WRITTEN) == (begun.identity(), former)
     other = compose([*WRITTEN, "optim.lr=0.1"])

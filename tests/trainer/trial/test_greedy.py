@@ -10,7 +10,7 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.rollout import Verdict
 from minrl.records.cached_folders import BASE_RESPONSES_DIR
-from minrl.records.directory import AVERAGED_POLICY_DIR, CODE_WARNINGS, TrialIdentity, TrialRecord
+from minrl.records.directory import AVERAGED_POLICY_DIR, TrialIdentity, TrialRecord
 from minrl.records.reevaluation import (
     FINAL_EVAL_FILE,
     read_all_metric_lines,
@@ -169,7 +169,7 @@ def test_evaluate_and_reevaluate_give_the_same_greedy_accuracy(train, base, tmp_
 
 def test_a_reward_that_fails_on_single_responses_costs_only_the_greedy_result(train, tmp_path, rewards, caplog):
     record = train("a", f"task.reward={rewards}:needs_groups")
-    [recorded] = record.environment()[CODE_WARNINGS]
+    [recorded] = record.environment()["code_warnings"]
     sampled = other_metrics(record)
     assert "base_final/all/average_at_4" in sampled[-1]
     again = evaluate_again(record, tmp_path / ".bases")

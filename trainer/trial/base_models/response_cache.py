@@ -19,7 +19,7 @@ from minrl.config.sampling import eval_sampling_options
 from minrl.core.file_hashes import hash_json
 from minrl.core.rollout import Problem, Rollout
 from minrl.records.cached_folders import BASE_RESPONSES_DIR, ensure_cached_folder
-from minrl.records.directory import BASE_WEIGHTS_KEY, TrialRecord
+from minrl.records.directory import TrialRecord
 from minrl.trainer.recording.environment import collect_environment, with_code_and_model_versions
 from minrl.trainer.recording.trial_ids import base_model_hash
 from minrl.trainer.sampling import Sampler
@@ -79,7 +79,7 @@ class CachedBaseSampler:
         metadata = with_code_and_model_versions(collect_environment(), self._config)
         return {
             "base": self._base,
-            "weights": self._trial.environment().get(BASE_WEIGHTS_KEY),
+            "weights": self._trial.environment().get("base_weights"),
             **{section: settings[section] for section in ("rollout", "engine")},
             "template": self._config.model.template_arguments,
             "limit": self._config.evaluation.max_response_length,

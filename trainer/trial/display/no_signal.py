@@ -17,7 +17,7 @@ from typing import Any
 from minrl.config.compose import flatten_config_dict
 from minrl.core import keys
 from minrl.core.errors import DamagedError
-from minrl.records.directory import CODE_WARNINGS, TrialRecord, TrialStatus
+from minrl.records.directory import TrialRecord, TrialStatus
 
 Metrics = Mapping[str, float]
 
@@ -82,7 +82,7 @@ def read_no_signal_warnings(record: TrialRecord, status: TrialStatus) -> tuple[s
 def read_custom_code_warnings(record: TrialRecord) -> list[str]:
     """What a trial has noticed about its custom code (`trainer.custom_code.isolation`)."""
     with suppress(DamagedError, FileNotFoundError):
-        return list(record.environment().get(CODE_WARNINGS, ()))
+        return list(record.environment().get("code_warnings", ()))
     return []
 
 

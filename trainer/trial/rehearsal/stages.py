@@ -28,7 +28,7 @@ from minrl.core.file_sizes import measure_size
 from minrl.core.guessed_verdicts import has_guessed_verdicts
 from minrl.core.rollout import Group, Rollout
 from minrl.core.values import join_truncated
-from minrl.records.directory import AVERAGED_POLICY_DIR, CODE_WARNINGS, LifecycleState, TrialRecord, TrialStatus
+from minrl.records.directory import AVERAGED_POLICY_DIR, LifecycleState, TrialRecord, TrialStatus
 from minrl.records.owner import lock_trial_dir
 from minrl.trainer.custom_code.isolation import reset_custom_modules
 from minrl.trainer.custom_code.loading import add_code_folders_to_sys_path
@@ -104,7 +104,7 @@ def run_resume_stage(job: RehearsalJob, events: RehearsalEventWriter) -> None:
             if (job.trial_path / AVERAGED_POLICY_DIR).is_dir():
                 checksums[AVERAGED_POLICY_DIR] = checksum_engine_weights(trial.components.engine, job.config)
             (job.folder / CHECKSUMS_FILE).write_bytes(pickle.dumps(checksums))
-        for line in TrialRecord(job.trial_path).environment().get(CODE_WARNINGS, ()):
+        for line in TrialRecord(job.trial_path).environment().get("code_warnings", ()):
             events.send("warning", line)
         components = trial.components
         _report_uncalled_tools(

@@ -9,7 +9,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from minrl.records.directory import CRASH_COUNT_KEY, TrialRecord
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
 from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
@@ -76,7 +76,7 @@ def test_two_workers_of_which_one_is_killed_end_like_an_undisturbed_sweep(
 
     assert_same_trials(tmp_path / "undisturbed", trained_here)
     assert_mirror_is_whole(trained_here)
-    assert sorted(TrialRecord(row.path).environment().get(CRASH_COUNT_KEY, 0) for row in rows(trained_here)) == [0, 1]
+    assert sorted(TrialRecord(row.path).environment().get("died", 0) for row in rows(trained_here)) == [0, 1]
     assert minrl("work", spec) == (0, "small: all 2 trials have ended, so nothing is left to train\n")
 
 

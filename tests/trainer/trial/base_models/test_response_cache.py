@@ -6,7 +6,7 @@ import pytest
 from minrl.config import TrialConfig
 from minrl.core.rollout import Problem, Rollout
 from minrl.records.cached_folders import BASE_RESPONSES_DIR
-from minrl.records.directory import BASE_WEIGHTS_KEY, TrialIdentity, TrialRecord
+from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.trial.base_models.response_cache import CachedBaseSampler
 
 Compose = Callable[..., TrialConfig]
@@ -30,7 +30,7 @@ class Model:
 @pytest.fixture
 def trial(tmp_path: Path, tiny_config: Compose) -> TrialRecord:
     record = TrialRecord(tmp_path / "trial")
-    record.create(tiny_config(), TrialIdentity("sweep", "variant", 0, "id"), {BASE_WEIGHTS_KEY: "first"})
+    record.create(tiny_config(), TrialIdentity("sweep", "variant", 0, "id"), {"base_weights": "first"})
     return record
 
 
@@ -55,7 +55,7 @@ def test_settings_that_affect_sampling_invalidate_the_cache(
 
     asked = [ask(), ask(PROBLEMS[:1]), ask(n=2), ask(seed=6), ask(PROBLEMS, 3, 5, "rollout.max_response_length=9")]
     asked += [ask(PROBLEMS, 3, 5, "engine.dtype=bfloat16"), ask(PROBLEMS, 3, 5, "model.base_seed=1")]
-    trial.write_environment({BASE_WEIGHTS_KEY: "trained on another processor"})
+    trial.write_environment({"base_weights": "trained on another processor"})
     assert [*asked, ask(), ask()] == [1, 2, 3, 4, 5, 6, 7, 8, 8]
 
 
