@@ -21,7 +21,7 @@ from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.cost import SeedCost, estimate_seed_cost, find_reevaluation_options
 from minrl.analysis.measures.endpoints import WINDOW_SHARE, early_mean
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import Runs, has_custom_trainer
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, BUILT_IN_ARCHIVES_DIR
 from minrl.analysis.runs.completeness import RunState, get_trial_states
 from minrl.analysis.runs.method_settings import format_variant_line
@@ -107,7 +107,7 @@ class CommandAdvisor:
 
     def list_lines_to_add(self, pairs: Sequence[UnitDifferences]) -> tuple[str, ...]:
         """The lines of a sweep file for the methods that these tests lack. Other trainers have no such lines."""
-        if not all(source.use_minrl_trainer for source in self._sources):
+        if not all(source.has_standard_settings for source in self._sources):
             return ()
         absent = dict.fromkeys(label for values in pairs for label in values.absent)
         return tuple(format_variant_line(label) for label in absent if label in self._catalogue.absent_methods)
@@ -262,7 +262,7 @@ def _quote_file_or_archive(source: Runs) -> str:
     A user who has the archive may not have the sweep file.
     """
     archive = Path(source.source)
-    if archive.suffix != ARCHIVE_SUFFIX or has_custom_trainer(source):
+    if archive.suffix != ARCHIVE_SUFFIX or not source.has_standard_settings:
         return quote(_get_sweep_file(source))
     return quote(f"{archive.name if archive.parent == BUILT_IN_ARCHIVES_DIR else archive}:{source.sweep}")
 

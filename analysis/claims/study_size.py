@@ -15,7 +15,7 @@ from minrl.analysis.compare.estimator import is_interim_look
 from minrl.analysis.compare.interval_width import REEVALUATION_K, WidthAnalyzer
 from minrl.analysis.measures.cost import SeedCost, estimate_seed_cost
 from minrl.analysis.measures.end_scores import END_SCORE_ALIASES, FINAL_EVAL_ENDPOINTS
-from minrl.analysis.runs import Runs, has_custom_trainer
+from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.means import MeanEstimate, as_float
 from minrl.analysis.statistics.power import (
     MAX_UNITS,
@@ -177,7 +177,7 @@ def choose_reevaluation_k(verdicts: Sequence[ClaimVerdict], source: Runs) -> int
     would raise the error rate. It compares the time of the responses with that of the seeds that the noise would cost.
     """
     cost = estimate_seed_cost(source)
-    if not cost.response or has_custom_trainer(source):
+    if not cost.response or not source.has_standard_settings:
         return 0
     widths = WidthAnalyzer([source])
     units = 0.0

@@ -58,7 +58,7 @@ def check_initial_scores(runs: ComparedRuns) -> InitialScoreCheck:
         return InitialScoreCheck(note=_make_note(runs, f"has another {model}, and {gap_clause}"))
     setting = runs.describe_setting_mismatch(
         lambda name: (
-            classify_setting(name) is SettingRole.unknown if runs.use_minrl_trainer else is_sampling_setting(name)
+            classify_setting(name) is SettingRole.unknown if runs.has_standard_settings else is_sampling_setting(name)
         )
     )
     to_subtract = scores if setting is not None and gap else None
@@ -112,7 +112,7 @@ def _read_initial_scores(runs: ComparedRuns) -> dict[str, float] | None:
 
 def _describe_model_mismatch(runs: ComparedRuns) -> str | None:
     """The setting that gives the sides different base models, with its values."""
-    if not runs.use_minrl_trainer:
+    if not runs.has_standard_settings:
         return None if runs.histories.runs.has_one_step else runs.describe_setting_mismatch(_is_base_model_setting)
     return runs.describe_setting_mismatch(lambda name: classify_setting(name) is SettingRole.model)
 
@@ -125,7 +125,7 @@ def _have_same_base_models(runs: ComparedRuns) -> bool:
     """Whether the files show that both sides have the same base models, given that no `_describe_model_mismatch` is
     recorded.
     """
-    if not runs.use_minrl_trainer:
+    if not runs.has_standard_settings:
         model_settings = [name for name in runs.provenances(0)[0].settings if _is_base_model_setting(name)]
         return any(
             len({run.settings.get(name) for side in (0, 1) for run in runs.provenances(side)}) == 1

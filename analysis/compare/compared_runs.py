@@ -49,7 +49,7 @@ class ComparedRuns:
     def are_evaluations(self) -> bool:
         """Whether the files hold only results of finished models, and nothing about their training."""
         pool = self.histories.runs
-        if self.are_planned or self.use_minrl_trainer or has_training_logs(pool):
+        if self.are_planned or self.has_standard_settings or has_training_logs(pool):
             return False
         return not any(run.had_training_logs for side in (0, 1) for run in self.provenances(side))
 
@@ -158,7 +158,9 @@ class ComparedRuns:
         sides = self.provenances(0), self.provenances(1)
         texts = []
         for name in filter(is_relevant, self.varying_settings):
-            absent = NOT_SET if self.use_minrl_trainer and name.startswith(("task.params.", TOOL_PARAMS_PREFIX)) else ""
+            absent = (
+                NOT_SET if self.has_standard_settings and name.startswith(("task.params.", TOOL_PARAMS_PREFIX)) else ""
+            )
             of, against = (sorted({run.settings.get(name, absent) for run in side} - {""}) for side in sides)
             # A value that differs for every run, such as the path of its checkpoint, is a name and not a setting.
             is_name = len({*of, *against}) == len(sides[0]) + len(sides[1]) > 2
@@ -207,8 +209,8 @@ class ComparedRuns:
         return all(run.is_planned for side in (0, 1) for run in self.provenances(side))
 
     @cached_property
-    def use_minrl_trainer(self) -> bool:
-        return all(run.uses_minrl_trainer for side in (0, 1) for run in self.provenances(side))
+    def has_standard_settings(self) -> bool:
+        return all(run.has_standard_settings for side in (0, 1) for run in self.provenances(side))
 
 
 def has_training_logs(runs: Runs) -> bool:

@@ -92,7 +92,7 @@ def _advise_more_evaluations(compared: ComparedSides, end_steps: Mapping[str, fl
     variants = sorted({variant_by_run[run] for run in end_steps})
     if every > MAX_EVALUATION_GAP * step:
         remedy = "train the cheaper variant for more steps"
-    elif not compared.histories.uses_minrl_trainer.all():
+    elif not compared.histories.is_standard.all():
         frequency = "after every step" if every == 1 else f"at least every {every} steps"
         remedy = f"evaluate {' and '.join(variants)} {frequency}"
     else:  # the setting alone would keep the finished trials as they are

@@ -124,7 +124,7 @@ def compare_variants(
     runs = comparisons.runs
     if (
         endpoint in END_SCORE_ALIASES
-        and not runs.use_minrl_trainer
+        and not runs.has_standard_metrics
         and not is_logged(END_SCORE, runs.logged)
         and len(headline_names := choose_headline_endpoints(runs)) == 1
     ):

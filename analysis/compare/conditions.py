@@ -128,7 +128,7 @@ def check_not_draft(runs: ComparedRuns, names_metric: bool) -> list[Condition]:
 
 def check_same_steps(runs: ComparedRuns) -> Condition:
     """Checks that the values are from the same steps, unless a sweep file has planned different lengths."""
-    if runs.are_planned and len(set(runs.histories.length)) > 1 and not runs.histories.is_custom.any():
+    if runs.are_planned and len(set(runs.histories.length)) > 1 and not runs.histories.sets_own_length.any():
         return Condition(SAME_STEPS)
     steps = {
         run: measurement.steps for run, measurement in runs.measurements.items() if not run.endswith(UNTRAINED_SUFFIX)

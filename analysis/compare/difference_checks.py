@@ -66,7 +66,7 @@ def account_for_runs(compared: ComparedSides, used: set[str]) -> tuple[RunUsage,
     complete = {run for run, ending in ends.items() if ending.status is CompletionStatus.complete}
     paired = {run for row in selection.pairs.values() if set(row) <= complete for run in row}
     lengths = dict(zip(histories.run_ids, histories.length.tolist(), strict=True))
-    is_planned = dict(zip(histories.run_ids, histories.uses_minrl_trainer.tolist(), strict=True))
+    is_planned = dict(zip(histories.run_ids, histories.is_standard.tolist(), strict=True))
     accounts = []
     for run, variant, cell, pair_key, *_ in selection.runs:
         status, step, _, gaps = ends[run]

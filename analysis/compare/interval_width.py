@@ -142,7 +142,7 @@ class WidthAnalyzer:
     def _describe_remedy(self, variants: Collection[str]) -> str:
         """The commands, or only the number of responses if minrl does not have the trained models."""
         sources = [source for source in self._sources if set(source.runs["variant"]) & set(variants)]
-        if any(source.source.endswith(ARCHIVE_SUFFIX) or not source.use_minrl_trainer for source in sources):
+        if any(source.source.endswith(ARCHIVE_SUFFIX) or not source.has_standard_settings for source in sources):
             return f"{REEVALUATION_K} responses to each problem"
         name = f"k-{REEVALUATION_K}"
         if sources and all(name in list_evaluation_names(source) for source in sources):

@@ -10,6 +10,7 @@ from minrl.analysis.measures.evaluation_settings import may_affect_score
 from minrl.analysis.measures.held_out_names import find_held_out_set
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import format_setting_column
+from minrl.analysis.runs.contents import PROGRAM_SETTINGS
 from minrl.analysis.runs.evaluations import read_logged_evaluations
 from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS
 from minrl.analysis.runs.problems import PROBLEMS_TABLE
@@ -55,8 +56,8 @@ class Provenance(NamedTuple):
         return {name.removeprefix(prefix): self.settings[name] for name in names}
 
     @property
-    def uses_minrl_trainer(self) -> bool:
-        """Whether the settings are those of minrl's trainer."""
+    def has_standard_settings(self) -> bool:
+        """Whether the settings are those of the schema."""
         return "task.name" in self.settings
 
 
@@ -70,11 +71,11 @@ def read_provenance(pool: Runs) -> Mapping[str, Provenance]:
 
 
 def _read_source_provenance(source: Runs) -> dict[str, Provenance]:
-    declared, uses_minrl_trainer = source.declared, source.use_minrl_trainer
+    declared, has_standard_settings = source.declared, source.has_standard_settings
     names = [
         name
         for name in source.runs.columns
-        if (_may_change_scores(name) if uses_minrl_trainer else _describes_evaluation(name))
+        if (_may_change_scores(name) if has_standard_settings else _describes_evaluation(name))
     ]
     logged_as = {minrl_name: original for original, minrl_name in declared.names.items()}
     columns = [format_setting_column(name, source.read_column(name)) for name in names]
@@ -82,7 +83,7 @@ def _read_source_provenance(source: Runs) -> dict[str, Provenance]:
     by_run = {}
     for run, *values in zip(source.read_column("run_id"), *columns, strict=True):
         settings = {
-            name: value for name, value in zip(names, values, strict=True) if uses_minrl_trainer or value != NOT_SET
+            name: value for name, value in zip(names, values, strict=True) if has_standard_settings or value != NOT_SET
         }
         for evaluation, logged in evaluations[run].items():
             settings |= _parse_evaluation_settings(logged.settings, _get_evaluation_prefix(evaluation))
@@ -120,7 +121,7 @@ def _describes_evaluation(name: str) -> bool:
     """Whether another tool's setting describes the evaluation. Settings that minrl adds when pooling do not count."""
     return (
         name not in NON_CONFIG_COLUMNS
-        and not matches_any_glob(name, ("evaluation.*", "program.*"))
+        and not matches_any_glob(name, ("evaluation.*", PROGRAM_SETTINGS))
         and may_affect_score(name)
     )
 

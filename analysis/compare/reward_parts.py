@@ -57,7 +57,7 @@ def find_reward_mismatch(runs: ComparedRuns) -> RewardMismatch | None:
     None if they agree, or if the files do not show the components of both sides.
     """
     total = runs.metrics[0]
-    if runs.use_minrl_trainer or not (parts := find_reward_components(total, runs.histories.runs.logged)):
+    if runs.has_standard_settings or not (parts := find_reward_components(total, runs.histories.runs.logged)):
         return None
     of, against = ([key for key in parts if runs.curves(key).keys() & side] for side in runs.sides)
     if not of or not against:

@@ -102,7 +102,7 @@ def _find_measure_mismatches(runs: ComparedRuns) -> Iterator[Condition]:
 
 
 def _check_same_definition(runs: ComparedRuns) -> Condition:
-    if runs.use_minrl_trainer:
+    if runs.has_standard_settings:
         return _check_same_correctness(runs) if infer_better_direction(runs.endpoint) else Condition(SAME_MEASURE)
     sides = runs.provenances(0), runs.provenances(1)
     of, against = ([run.logged_as.get(key, key) for run in side for key in runs.metrics] for side in sides)
@@ -117,7 +117,7 @@ def _check_same_definition(runs: ComparedRuns) -> Condition:
 
 def _find_sampling_mismatches(runs: ComparedRuns) -> Iterator[Condition]:
     """Compares the temperature, top-p and limits that were in effect for a score of minrl's trainer."""
-    if not runs.use_minrl_trainer or not infer_better_direction(runs.endpoint):
+    if not runs.has_standard_settings or not infer_better_direction(runs.endpoint):
         return
     sides = [
         [effective_sampling_values(run.settings, runs.is_held_out) for run in runs.provenances(side)] for side in (0, 1)
@@ -136,7 +136,7 @@ def _find_sampling_mismatches(runs: ComparedRuns) -> Iterator[Condition]:
 
 def _setting_defines_metric(runs: ComparedRuns, name: str) -> bool:
     """Whether this setting is part of the metric's definition."""
-    if not runs.use_minrl_trainer:
+    if not runs.has_standard_settings:
         is_described = is_evaluation_setting(name) and not is_problem_set_setting(name) and not is_training_length(name)
         return (runs.is_held_out and is_described) or _setting_affects_score(runs, name)
     if name == TEMPERATURE.own:  # baseline files of earlier releases lack the temperature of training
@@ -161,7 +161,7 @@ def _setting_affects_score(runs: ComparedRuns, name: str) -> bool:
 
 def note_setting_assumptions(runs: ComparedRuns) -> Iterator[ComparisonNote]:
     """Names each differing setting that could also be one of the evaluation, and that is read as one of training."""
-    if runs.use_minrl_trainer or not runs.is_held_out:
+    if runs.has_standard_settings or not runs.is_held_out:
         return
     sizes = runs.describe_numeric_mismatch(filter(runs.is_group_size, runs.histories.runs.logged))
     sampling = runs.describe_setting_mismatch(

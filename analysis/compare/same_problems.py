@@ -112,12 +112,12 @@ def check_same_problems(runs: ComparedRuns, are_few_unshared: bool) -> Condition
         return failure
     if (
         is_score
-        and runs.use_minrl_trainer
+        and runs.has_standard_settings
         and (setting := runs.describe_setting_mismatch(lambda name: name.startswith("task.params.")))
     ):
         return Condition(SAME_PROBLEMS, ConditionState.unknown, f"{setting} may change the held-out problems")
     have_ids = all(_list_run_problem_sets(runs, runs.metrics[-1], run) for side in runs.sides for run in side)
-    return Condition(SAME_PROBLEMS) if have_ids or runs.use_minrl_trainer else _NO_IDS
+    return Condition(SAME_PROBLEMS) if have_ids or runs.has_standard_settings else _NO_IDS
 
 
 def _list_problem_mismatches(runs: ComparedRuns, are_few_unshared: bool) -> Iterator[str | None]:
@@ -190,7 +190,7 @@ def is_problem_set_setting(setting: str) -> bool:
 
 
 def _setting_selects_problems(runs: ComparedRuns, name: str) -> bool:
-    if not runs.use_minrl_trainer:
+    if not runs.has_standard_settings:
         return runs.is_held_out and is_problem_set_setting(name) and not is_problem_count(name)
     if name == "heldout":
         return runs.endpoint.key.startswith("val/")
@@ -212,5 +212,5 @@ def _describe_count_mismatch(runs: ComparedRuns) -> str | None:
     if evidence := runs.describe_numeric_mismatch(names):
         return evidence
     return runs.describe_setting_mismatch(
-        lambda name: runs.is_held_out and not runs.use_minrl_trainer and _is_problem_count_column(runs, name)
+        lambda name: runs.is_held_out and not runs.has_standard_settings and _is_problem_count_column(runs, name)
     )

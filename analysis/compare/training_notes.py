@@ -79,7 +79,7 @@ def _have_identical_curves(runs: ComparedRuns) -> bool:
     if not runs.are_planned:
         return False
     has_evidence = False
-    for key in _TRAINING_METRICS if runs.use_minrl_trainer else runs.metrics:
+    for key in _TRAINING_METRICS if runs.has_standard_settings else runs.metrics:
         curves = runs.curves(key)
         of, against = (sorted(curves.get(run, []) for run in side) for side in runs.sides)
         if of != against:

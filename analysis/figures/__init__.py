@@ -146,7 +146,7 @@ def is_figure_applicable(name: str, runs: Runs) -> bool:
         return False
     if name == "updates":
         return updates_skip_reason(runs) is None
-    if runs.use_minrl_trainer:
+    if runs.has_standard_metrics:
         return name != "scores"
     if name in ("result", "scores", "sensitivity", "difficulty"):
         return SUMMARIES[name].skip_reason(runs) is None

@@ -26,7 +26,7 @@ def build_caption(runs: Runs, *notes: str, band: bool = True, paired: bool = Fal
     table = runs.runs
     scales = " and ".join(sorted(set(table["scale"].dropna()))) or "not recorded"
     # minrl does not know the scale of another trainer.
-    settings = [f"scale {scales}"] if runs.use_minrl_trainer else []
+    settings = [f"scale {scales}"] if runs.has_standard_settings else []
     settings += [f"{name} = {format_setting_value(value)}" for name, value in runs.held.items()]
     sweep = _format_sweep_names(runs)
     if settings:
@@ -103,6 +103,6 @@ def _describe_incomplete_runs(runs: Runs) -> list[str]:
 def _describe_commits(runs: Runs) -> str:
     commits = sorted(set(runs.runs["git_commit"].dropna().str[:7]))
     if not commits:
-        return "Commit not recorded" if runs.use_minrl_trainer else ""
+        return "Commit not recorded" if runs.has_standard_settings else ""
     dirty = " (dirty)" if runs.runs["git_dirty"].any() else ""
     return ("Commit " if len(commits) == 1 else "Commits ") + ", ".join(commits) + dirty

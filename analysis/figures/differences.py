@@ -193,7 +193,7 @@ def difference_skip_reason(runs: Runs, against: str | None = None) -> str | None
 
 def _select_comparable_panels(runs: Runs, pairs: pd.DataFrame) -> list[MetricPanel]:
     """Selects the panels that have differences. Other trainers may log other metrics or steps than the baseline."""
-    if runs.use_minrl_trainer:
+    if runs.has_standard_metrics:
         return select_comparison_panels(runs)
     return [
         panel for panel in select_comparison_panels(runs) if not subtract_paired_curves(runs, pairs, panel.key).empty
@@ -251,7 +251,7 @@ def _build_caption_notes(
             f"Without a run of {_get_display_name(against)} to compare with, and so not shown: "
             f"{', '.join(without_baseline)}"
         )
-    if runs.use_minrl_trainer:  # another trainer may measure differently
+    if runs.has_standard_metrics:  # another trainer may measure differently
         notes.append(describe_measured_responses(runs))
     return notes
 

@@ -44,7 +44,7 @@ REWARD_PANEL = replace(ACCURACY_PANEL, title="Reward (training accuracy)")
 
 def draw_learning_curves(runs: Runs, x: XAxis) -> Drawing:
     """Training accuracy, held-out accuracy if there is one, entropy and KL. Other trainers have their own metrics."""
-    if not runs.use_minrl_trainer:
+    if not runs.has_standard_metrics:
         panels = list_result_panels(runs)
         first_metric = {panels[0].key: panels[0].title} if panels else {}
         findings = [describe_late_means(runs, first_metric), *list_comparison_notes(runs, choose_baseline(runs))]
@@ -61,7 +61,7 @@ def draw_learning_curves(runs: Runs, x: XAxis) -> Drawing:
 
 def curves_skip_reason(runs: Runs) -> str | None:
     """Why there are no learning curves; None if there are."""
-    if not runs.use_minrl_trainer and list_result_panels(runs):
+    if not runs.has_standard_metrics and list_result_panels(runs):
         return None
     return FigureRequirements((ACCURACY_PANEL.key,))(runs)
 

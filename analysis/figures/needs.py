@@ -96,7 +96,7 @@ class SummaryFigure(_FigureDefinition):
 def pool_runs_for_figures(runs: Runs) -> Runs:
     """The runs with their base models pooled. Those of other trainers get the mean of their benchmarks."""
     pooled = pool_sweeps([runs])
-    return pooled if pooled.use_minrl_trainer else with_benchmark_mean(pooled)
+    return pooled if pooled.has_standard_metrics else with_benchmark_mean(pooled)
 
 
 def find_preset_labels(runs: Runs, presets: Sequence[str]) -> dict[str, str]:
@@ -111,6 +111,6 @@ def find_figure_methods(runs: Runs, presets: Sequence[str]) -> MethodMatches:
 def describe_missing_methods(runs: Runs, matches: MethodMatches) -> list[str]:
     """Sentences on what the user must decide or add, so that a figure has all of its methods."""
     notes = [f"{note[0].upper()}{note[1:]}" for note in (*matches.questions.values(), *matches.caveats.values())]
-    if matches.absent and runs.use_minrl_trainer:
+    if matches.absent and runs.has_standard_metrics:
         notes.append(f"For the other methods, add to the sweep's variants: {'; '.join(matches.lines_to_add)}")
     return notes

@@ -231,7 +231,7 @@ def select_comparison_panels(runs: Runs) -> list[MetricPanel]:
     Other trainers have the first of their `list_result_panels`, with the mean in place of the benchmarks.
     Metrics that only one variant has are left out.
     """
-    if not runs.use_minrl_trainer:
+    if not runs.has_standard_metrics:
         benchmark_keys = find_benchmark_metrics(runs).values() if BENCHMARK_MEAN in runs.logged else ()
         panels = [panel for panel in list_result_panels(runs) if panel.key not in benchmark_keys]
         metric_keys, variants = runs.metrics["key"], runs.metrics["variant"]

@@ -25,7 +25,7 @@ _MAX_COLUMNS = 3
 
 def scores_skip_reason(runs: Runs) -> str | None:
     """Why there is no such figure; None if there is one."""
-    if not runs.use_minrl_trainer and (runs.has_one_step or find_benchmark_metrics(runs)):
+    if not runs.has_standard_metrics and (runs.has_one_step or find_benchmark_metrics(runs)):
         return None
     return "it is for final scores and benchmarks of other trainers"
 

@@ -18,7 +18,7 @@ from minrl.analysis.measures.evaluation_time import (
     infer_num_heldout_problems,
     read_final_response_counts,
 )
-from minrl.analysis.runs import Runs, has_custom_trainer
+from minrl.analysis.runs import Runs
 from minrl.core import keys
 from minrl.core.durations import format_rough_duration
 
@@ -108,7 +108,7 @@ def find_reevaluation_options(source: Runs) -> tuple[int, int | None] | None:
     None if the runs have their own final evaluation, or none. The second value is None for all problems.
     """
     k_values = read_final_response_counts(source).values()
-    if not k_values or has_custom_trainer(source):
+    if not k_values or not source.has_standard_settings:
         return None
     num_problems = source.metrics.loc[
         source.metrics["key"] == keys.final_key(keys.VAL_ALL, keys.PROBLEMS), "value"

@@ -340,7 +340,7 @@ def choose_table_endpoints(runs: Runs) -> list[str]:
     if runs.main_metrics:
         return list(dict.fromkeys([*runs.main_metrics, *choose_table_endpoints(replace(runs, main_metrics=()))]))
     built_in = _built_in_columns(runs)
-    if built_in and runs.use_minrl_trainer:
+    if built_in and runs.has_standard_metrics:
         return built_in
     result_metrics, primary = _list_result_metrics(runs), choose_primary_endpoints(runs)
     categories = _classify_metrics(runs, result_metrics)

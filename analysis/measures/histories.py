@@ -13,6 +13,7 @@ import pandas as pd
 
 from minrl.analysis.measures.endpoints import WINDOW_SHARE, Curves, Endpoint, has_sparse_window
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.contents import find_standard_runs
 from minrl.analysis.runs.untrained import is_untrained
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
@@ -49,8 +50,8 @@ class RunHistories:
 
     By run_id: last (step), length (the last step of a complete run), horizon (the last step that is compared),
     ended_early (it diverged or was stopped), on_target (a rule of `stop_at` ended it), stopped (its accuracy keeps the
-    last value), is_custom (a custom trainer's trial), is_unplanned (no trial, so it has no planned length). In the same
-    order: run_ids, states, points, and uses_minrl_trainer.
+    last value), sets_own_length (a trial whose settings do not fix its steps), is_unplanned (no trial, so it has no
+    planned length). In the same order: run_ids, states, points, and is_standard.
 
     If any run is unplanned, curves are compared up to the last step that all complete runs have.
     A single value at the end of a run is its final result, and is compared even at a later step.
@@ -97,15 +98,15 @@ class RunHistories:
         # Of the `done` runs that lack steps, only those that reached a target have a finish reason of their own.
         is_short = (self._last < self._horizon) & is_done
         on_target = is_short & properties["has_reason"]
-        self._stopped = self._ended_early | on_target | (is_short & properties["is_custom"])
+        self._stopped = self._ended_early | on_target | (is_short & properties["sets_own_length"])
         self.last, self.length, self.horizon = map(self._to_series, (self._last, self._length, self._horizon))
         self.ended_early, self.on_target, self.stopped = map(
             self._to_series, (self._ended_early, on_target, self._stopped)
         )
-        self.is_custom = self._to_series(properties["is_custom"])
+        self.sets_own_length = self._to_series(properties["sets_own_length"])
         self.is_unplanned = self._to_series(properties["is_unplanned"])
         self._is_unplanned = properties["is_unplanned"]
-        self.uses_minrl_trainer: Mask = ~(properties["is_custom"] | properties["is_unplanned"])
+        self.is_standard: Mask = ~(properties["sets_own_length"] | properties["is_unplanned"])
         self._is_untrained = properties["is_untrained"]
         return {name: value for name, value in vars(self).items() if name not in ("after_stop", "runs")}
 
@@ -287,15 +288,15 @@ def _read_run_properties(runs: Runs) -> tuple[pd.Index[Any], Mapping[str, npt.ND
     """The run ids, and arrays with the properties of each run that do not depend on other variants."""
     index = pd.Index(runs.runs["run_id"])
     is_unplanned = pd.isna(_read_object_column(runs, "trial_id")) & ("trial_id" in runs.runs)
-    is_custom = pd.notna(_read_object_column(runs, "program.command")) & ~is_unplanned
+    sets_own_length = ~find_standard_runs(runs.runs) & ~is_unplanned
     states = np.array([state or "" for state in runs.read_column("state")], dtype=object)
     points = _read_object_column(runs, "point")
     planned = np.array(runs.read_column("trainer.steps"), dtype=float)
-    for cell in set(points[is_custom]):  # a custom trainer's variants may differ in length, so finished runs define it
+    for cell in set(points[sets_own_length]):  # finished runs show the length of such a cell
         in_cell = points == cell
         max_step = np.fmax.reduce(runs.last_steps[in_cell])
         if "done" in states[in_cell] and not np.isnan(max_step):
-            planned[in_cell & is_custom] = max_step
+            planned[in_cell & sets_own_length] = max_step
     return index, {
         "state": states,
         "point": points,
@@ -303,7 +304,7 @@ def _read_run_properties(runs: Runs) -> tuple[pd.Index[Any], Mapping[str, npt.ND
         "planned": planned,
         "min": runs.step_ranges[0],
         "max": runs.step_ranges[1],
-        "is_custom": is_custom,
+        "sets_own_length": sets_own_length,
         "is_unplanned": is_unplanned,
         "is_untrained": is_untrained(index),
         "has_reason": np.array([reason not in (None, "done") for reason in runs.read_column("finish_reason")], bool),

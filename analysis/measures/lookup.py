@@ -40,7 +40,7 @@ def resolve_metric_name(name: str, runs: Runs) -> str:
     exact = resolve_endpoint_alias(name, runs.logged, names)
     if exact not in {*ENDPOINTS, *runs.logged} and (key := find_evaluation_metric(name, runs)):
         return key
-    is_common_word = word in METRIC_ALIASES and name not in {*runs.logged, *names} and not runs.use_minrl_trainer
+    is_common_word = word in METRIC_ALIASES and name not in {*runs.logged, *names} and not runs.has_standard_metrics
     if not is_common_word and (exact in ENDPOINTS or is_logged(exact, runs.logged)):
         return exact
     benchmark_metrics = find_benchmark_metrics(runs)

@@ -101,13 +101,13 @@ def _compute_run_endings(histories: RunHistories, endpoint: Endpoint, everywhere
     is_missing = _find_missing_values(histories, horizon, steps, ~np.isnan(metric.values))
     window = _build_window_mask(endpoint, steps, horizon, everywhere)
     complete = status == CompletionStatus.complete
-    is_minrl = histories.uses_minrl_trainer
+    is_standard = histories.is_standard
     # minrl's trainer reports its own failures, and leaves out metrics that a step cannot measure.
-    is_cut = (is_missing & (steps > last[:, None])).any(axis=1) & (endpoint.survives_stop | ~is_minrl)
+    is_cut = (is_missing & (steps > last[:, None])).any(axis=1) & (endpoint.survives_stop | ~is_standard)
     if histories.is_unplanned.any() and len(set(histories.length)) > 1:
         # The horizon is the end of one run. Others may evaluate at other steps, or count from another one.
         is_cut &= histories.logged(endpoint.key, whole=True).ends < MIN_COMPLETE_SHARE * horizon
-    is_optional = is_minrl & endpoint.key.startswith(keys.AFTER_TRAINING) & np.isnan(metric.not_finite)
+    is_optional = is_standard & endpoint.key.startswith(keys.AFTER_TRAINING) & np.isnan(metric.not_finite)
     changes = {
         CompletionStatus.ended_early: is_cut,
         CompletionStatus.diverged: metric.not_finite > last,

@@ -69,7 +69,7 @@ def build_methods_paragraph(results: PublicationResults) -> str:
 
 def list_training_settings(results: PublicationResults) -> list[tuple[str, str]]:
     """The rows of the table that follows the paragraph. Only minrl's trainer records its settings."""
-    return list_recorded_settings(results.comparisons.runs, _select_minrl_runs(results))
+    return list_recorded_settings(results.comparisons.runs, _select_standard_runs(results))
 
 
 def _select_trained_runs(results: PublicationResults) -> pd.DataFrame:
@@ -78,10 +78,10 @@ def _select_trained_runs(results: PublicationResults) -> pd.DataFrame:
     return table[table["variant"] != (results.untrained or "")]
 
 
-def _select_minrl_runs(results: PublicationResults) -> pd.DataFrame:
-    """The rows of `_select_trained_runs` from minrl's trainer. The settings of other runs are only defaults."""
+def _select_standard_runs(results: PublicationResults) -> pd.DataFrame:
+    """The rows of `_select_trained_runs` with standard settings. Those of other runs are only defaults."""
     table, histories = _select_trained_runs(results), results.comparisons.histories
-    return table[~(histories.is_custom | histories.is_unplanned)[table.index].to_numpy(dtype=bool)]
+    return table[table.index.isin(histories.last.index[histories.is_standard])]
 
 
 def _join_variant_names(results: PublicationResults, variants: Iterable[object]) -> str:
@@ -108,17 +108,17 @@ def _format_distinct_values(table: pd.DataFrame, key: str) -> str:
 
 def _describe_study_design(results: PublicationResults) -> Iterator[str]:
     comparisons = results.comparisons
-    minrl_runs = _select_minrl_runs(results)
+    standard_runs = _select_standard_runs(results)
     others = [variant for variant in results.variants if variant != results.against]
     yield f"We compared {_join_variant_names(results, others)} with the baseline {results.against}."
     if results.untrained is not None:
         yield f"The variant {results.untrained} is the untrained model."
     if omitted := {str(name) for runs in comparisons.sources for name in runs.runs["variant"]} - set(results.variants):
         yield f"This comparison leaves out {pluralize(len(omitted), 'other variant')} of the study."
-    if len(minrl_runs):
-        yield f"{_each_run_phrase(results, minrl_runs)} was trained with the settings in the table below."
+    if len(standard_runs):
+        yield f"{_each_run_phrase(results, standard_runs)} was trained with the settings in the table below."
     table, histories = _select_trained_runs(results), comparisons.histories
-    origins = {"used a custom trainer": histories.is_custom, "was imported from files": histories.is_unplanned}
+    origins = {"used a custom trainer": histories.sets_own_length, "was imported from files": histories.is_unplanned}
     for origin, has_origin in origins.items():
         if len(part := table[has_origin[table.index].to_numpy(dtype=bool)]):
             yield f"{_each_run_phrase(results, part)} {origin}."
@@ -150,7 +150,7 @@ def _describe_seeds(results: PublicationResults) -> Iterator[str]:
             counts.append(f"{count} {preposition} {_join_variant_names(results, variants)}")
         yield f"The study has {'; '.join(counts)}."
     if (
-        _format_distinct_values(_select_minrl_runs(results), BASE_SEED)
+        _format_distinct_values(_select_standard_runs(results), BASE_SEED)
         and (num_bases := len(list_base_seeds(runs))) != 1
     ):
         start = (
@@ -165,8 +165,8 @@ def _describe_seeds(results: PublicationResults) -> Iterator[str]:
 
 def _describe_training_budget(results: PublicationResults) -> Iterator[str]:
     comparisons = results.comparisons
-    minrl_runs = _select_minrl_runs(results)
-    others = _select_trained_runs(results).drop(index=minrl_runs.index)
+    standard_runs = _select_standard_runs(results)
+    others = _select_trained_runs(results).drop(index=standard_runs.index)
     if len(others) and not comparisons.runs.has_one_step:
         last = comparisons.histories.last[others.index].dropna()
         if len(last):
@@ -244,10 +244,10 @@ def _describe_benchmark(results: PublicationResults, name: str) -> str:
 
 def _describe_evaluation_size(results: PublicationResults, column: EndpointColumn) -> Iterator[str]:
     """The size of the evaluation, which only minrl's trainer records."""
-    runs, minrl_runs = results.comparisons.runs, _select_minrl_runs(results)
+    runs, standard_runs = results.comparisons.runs, _select_standard_runs(results)
     key = complete_metric_key(results.comparisons.get_endpoint_definition(column.endpoint).key, runs.logged)
     section, _, metric = key.rpartition("/")
-    if not section.endswith(f"/{keys.VAL_ALL}") or len(minrl_runs) < len(_select_trained_runs(results)):
+    if not section.endswith(f"/{keys.VAL_ALL}") or len(standard_runs) < len(_select_trained_runs(results)):
         return
     # The k of pass@k can be smaller than the number of responses, which only the accuracy's name has.
     prefix = f"{section}/{keys.AVERAGE_AT}"
@@ -260,8 +260,8 @@ def _describe_evaluation_size(results: PublicationResults, column: EndpointColum
         sizes = runs.metrics[
             runs.metrics["key"] == keys.evaluation_key(name, keys.final_key(keys.VAL_ALL, keys.PROBLEMS))
         ]
-        minrl_runs = pd.DataFrame({"heldout": sizes["value"]})
-    size = _format_distinct_values(minrl_runs, "heldout")
+        standard_runs = pd.DataFrame({"heldout": sizes["value"]})
+    size = _format_distinct_values(standard_runs, "heldout")
     problems = f"each of {size} held-out problems" if size else "each held-out problem"
     if metric in (keys.GREEDY_ACCURACY, keys.GREEDY_SCORE):
         yield f"{when} decoded one greedy response to {problems}."
@@ -440,19 +440,21 @@ def _describe_unrecorded_details(results: PublicationResults) -> Iterator[str]:
     """What authors must add from their own records."""
     runs = results.comparisons.runs
     table = _select_trained_runs(results)
-    minrl_runs = _select_minrl_runs(results)
-    others = table.drop(index=minrl_runs.index)
+    standard_runs = _select_standard_runs(results)
+    others = table.drop(index=standard_runs.index)
     is_renumbered = runs.declared.has_seeds and table["variant"].is_unique  # single runs with different seeds
     missing = []
     if runs.seedless_ids and not is_renumbered:
         missing.append("the seeds")
-    missing += [f"the {name}" for name in ("model", "task") if len(others) or not _join_column_values(minrl_runs, name)]
-    if len(others) or not _format_distinct_values(minrl_runs, "trainer.steps"):
+    missing += [
+        f"the {name}" for name in ("model", "task") if len(others) or not _join_column_values(standard_runs, name)
+    ]
+    if len(others) or not _format_distinct_values(standard_runs, "trainer.steps"):
         missing.append("the training budget" if runs.has_one_step else "the number of samples in a step")
     if len(others) and not any(difference.over_problems for difference in results.differences):
         missing.append("the size of the evaluation")
     if missing:
-        scope = f" for {_join_variant_names(results, others['variant'])}" if len(others) and len(minrl_runs) else ""
+        scope = f" for {_join_variant_names(results, others['variant'])}" if len(others) and len(standard_runs) else ""
         yield f"Not recorded by minrl{scope}: {join_with_conjunction(missing)}."
     tuned = {variant for _, part in _list_tuning_records(results) for variant in part["variant"]}
     tuned.update(_list_searched_values(results))

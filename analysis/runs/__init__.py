@@ -1,5 +1,8 @@
 """Runs as two data frames: read, archived, pooled and checked.
 
+`Runs` says what its data allow: `are_trials`, `has_standard_settings`, `has_standard_metrics`, `has_one_step`, and what
+other tools' files have `declared`. Ask for these properties, and not for the source.
+
 `Runs.cached` computes a result once for a set of runs, so never change their data frames in place.
 
 Code that runs for each variant or endpoint uses `Runs.read_column` and `Runs.get_metric_arrays`, because one call of
@@ -19,6 +22,7 @@ import numpy.typing as npt
 import pandas as pd
 
 from minrl.analysis.runs.columns import read_columns
+from minrl.analysis.runs.contents import find_standard_runs
 from minrl.analysis.runs.declarations import Declarations, parse_declarations
 from minrl.core import keys
 from minrl.core.errors import ConfigError, did_you_mean
@@ -293,9 +297,14 @@ class Runs:
         return IMPORTED not in (self.plan or {})
 
     @cached_property
-    def use_minrl_trainer(self) -> bool:
-        """Whether all metrics and settings have the names and the meanings of minrl's trainer."""
-        return self.are_trials and not has_custom_trainer(self)
+    def has_standard_settings(self) -> bool:
+        """Whether the settings of the schema say all about how each run was trained and evaluated."""
+        return self.are_trials and bool(find_standard_runs(self.runs).all())
+
+    @property
+    def has_standard_metrics(self) -> bool:
+        """Whether all metrics have the names and the meanings of `minrl.core.keys`. Standard settings imply this."""
+        return self.has_standard_settings
 
     @cached_property
     def seedless_ids(self) -> frozenset[str]:
@@ -316,8 +325,3 @@ class Runs:
         """The grid cells that are left after `select`, in the order of `points`."""
         present = set(self.runs["point"])
         return [point for point in self.points if point in present]
-
-
-def has_custom_trainer(runs: Runs) -> bool:
-    """Whether a custom trainer (`program.command`) trained any of the runs."""
-    return "program.command" in runs.runs and bool(runs.runs["program.command"].notna().any())

@@ -20,8 +20,9 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from minrl.analysis.runs import ALL_KEYS, Runs, has_custom_trainer
+from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.archive import AXES_COLUMN, sweep_folder_name
+from minrl.analysis.runs.contents import strip_plan_paths, strip_table_paths
 from minrl.analysis.runs.evaluations import drop_stored_folders, list_evaluation_folders
 from minrl.analysis.runs.frames import to_python_scalar
 from minrl.analysis.runs.manifest import ARCHIVE_FORMAT, MANIFEST_FILE
@@ -49,7 +50,6 @@ RECORDED_PACKAGES = ("mlflow", "numpy", "pandas", "pyarrow")
 _ZSTD_LEVEL = 19  # zstd level: slow, but an archive is written only once
 _FAST_ZSTD_LEVEL = 3  # for studies that are written run by run: they are large
 _RUNS_PER_ROW_GROUP = 50
-_PROGRAM_FOLDER_KEY = "program.folder"
 _ZIP_EPOCH = (1980, 1, 1, 0, 0, 0)  # the earliest date that a zip file can hold
 
 
@@ -171,23 +171,9 @@ def _build_manifest_entry(runs: Runs, num_values: int, recorded: Collection[str]
         "git_dirty": bool(table["git_dirty"].any()),
         "code_hashes": sorted(set(table["code_hash"].dropna())),
         "environments": [dict(environment) for environment in runs.environments],
-        "plan": _strip_program_paths(runs.plan),
+        "plan": strip_plan_paths(runs.plan),
         **({"origins": {digest: origin.to_dict() for digest, origin in runs.origins.items()}} if runs.origins else {}),
     }
-
-
-def _strip_program_paths(content: Any) -> Any:
-    """A plan with only the name of each custom trainer's folder. Its path is of no use on other machines."""
-    if not isinstance(content, Mapping):
-        return content
-    stripped = {key: _strip_program_paths(value) for key, value in content.items()}
-    if isinstance(program := stripped.get("program"), dict) and program.get("folder"):
-        program["folder"] = _base_name(program["folder"])
-    return stripped
-
-
-def _base_name(path: str) -> str:
-    return Path(path).name
 
 
 def _stream_to_parquet(histories: Iterator[MetricHistory]) -> tuple[bytes, int]:
@@ -237,9 +223,7 @@ def _run_table_to_arrow(runs: Runs) -> pa.Table:
         .drop(columns=list(runs.axes))
         .assign(**{AXES_COLUMN: pd.array(axes_json, dtype="string")})
     )
-    if has_custom_trainer(runs) and _PROGRAM_FOLDER_KEY in table:
-        table[_PROGRAM_FOLDER_KEY] = table[_PROGRAM_FOLDER_KEY].map(_base_name, na_action="ignore").astype("string")
-    return pa.Table.from_pandas(table, preserve_index=False).replace_schema_metadata(None)
+    return pa.Table.from_pandas(strip_table_paths(table), preserve_index=False).replace_schema_metadata(None)
 
 
 def _to_parquet_bytes(table: pa.Table) -> bytes:

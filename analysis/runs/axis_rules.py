@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
-from minrl.analysis.runs import Runs, has_custom_trainer
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_setting_value, list_used_axis_values
 
 BEST, MEAN = "best", "mean"  # values of `Runs.axis_rules`
@@ -58,10 +58,10 @@ def _plans_different_values(runs: Runs, axis: str) -> bool:
 
 
 def _is_tunable(runs: Runs, axis: str) -> bool:
-    """Of another trainer's settings, texts are mostly models and datasets. The meaning of imported ones is unknown."""
+    """Outside the schema, texts are mostly models and datasets. The meaning of imported ones is unknown."""
     if is_learning_rate(axis) or not runs.are_trials:
         return is_learning_rate(axis)
-    if has_custom_trainer(runs):
+    if not runs.has_standard_settings:
         return are_numbers([cell[axis] for cell in list_used_axis_values(runs.runs, [axis]) if cell])
     return axis.partition(".")[0] not in _CONDITION_SECTIONS or axis.startswith(_TUNABLE_IN_CONDITIONS)
 

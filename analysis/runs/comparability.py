@@ -18,6 +18,7 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.columns import read_columns
+from minrl.analysis.runs.contents import PROGRAM_KEY, list_setting_columns
 from minrl.analysis.runs.default_rewards import label_default_rewards
 from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS, format_setting_value
 from minrl.analysis.runs.setups import describe_model_and_task
@@ -52,7 +53,6 @@ IGNORED_SETTINGS = (
 DEPENDENT_SETTINGS = {"model.lora_rank": "optim.lr"}  # the default of the second setting depends on the first
 MAX_LISTED_DIFFERENCES = 12
 _MODEL_KEY = "model.path"
-_COMMAND_KEY = "program.command"
 _HELDOUT = "heldout"
 # A study of these settings may have several numbers of held-out problems.
 _DATA_PREFIXES = ("task.", "evaluation.", "*")
@@ -136,8 +136,8 @@ def find_varying_columns(runs: Runs, run_ids: Collection[str]) -> list[str]:
 
 
 def _list_free_patterns(allowed: Collection[str]) -> tuple[str, ...]:
-    """The settings in which runs may differ. A custom trainer's axis ``lr`` is its setting ``program.values.lr``."""
-    return (*IGNORED_SETTINGS, *allowed, *(f"program.values.{name}" for name in allowed))
+    """The settings in which runs may differ."""
+    return (*IGNORED_SETTINGS, *(column for name in allowed for column in list_setting_columns(name)))
 
 
 def may_have_config_mismatch(varying: Iterable[str], allowed: Collection[str]) -> bool:
@@ -198,11 +198,11 @@ def find_config_mismatch(runs: Runs, allowed: Collection[str]) -> tuple[str, str
 
 
 def select_known_differences(unequal: list[SettingDifference]) -> list[SettingDifference]:
-    """If only one side has a custom trainer, keeps only the command, because that trainer's settings are unknown."""
+    """If only one side has standard settings, keeps only that difference, because the others are unknown."""
     commands = [
         difference
         for difference in unequal
-        if difference.key == _COMMAND_KEY and format_setting_value(None) in (difference.first, difference.second)
+        if difference.key == PROGRAM_KEY and format_setting_value(None) in (difference.first, difference.second)
     ]
     return commands or unequal
 

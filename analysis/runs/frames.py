@@ -12,6 +12,7 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
+from minrl.analysis.runs.contents import list_setting_columns
 from minrl.analysis.runs.setups import SETUP_COLUMNS, add_setup_columns
 from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.history import MetricHistory
@@ -83,7 +84,10 @@ def _describe_unused_axes(run: StoredRun, axes: Sequence[str], used: Mapping[str
     unused = [axis for axis in axes if axis not in used]
     if not unused or keys.TAG_TRIAL_ID not in run.tags:
         return {}
-    texts = {axis: run.params.get(axis, run.params.get(f"program.values.{axis}", "")) for axis in unused}
+    recorded = {
+        axis: [run.params[name] for name in list_setting_columns(axis) if name in run.params] for axis in unused
+    }
+    texts = {axis: found[0] if found else "" for axis, found in recorded.items()}
     values = {axis: np.nan if text in _UNSET_TEXTS else parse_scalar(text) for axis, text in texts.items()}
     return {**values, UNUSED_AXES: " ".join(unused)}
 

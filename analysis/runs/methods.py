@@ -12,6 +12,7 @@ from functools import cache
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import IGNORED_SETTINGS
+from minrl.analysis.runs.contents import PROGRAM_KEY
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.method_settings import format_variant_line, list_known_methods, read_method_settings
 from minrl.analysis.runs.settings import get_settings_by_variant, select_studied_settings
@@ -174,7 +175,7 @@ def _read_variant_settings(runs: Runs) -> dict[str, SettingTexts | None]:
     by_variant: dict[str, SettingTexts | None] = {}
     for variant in runs.variants:
         texts = dict(zip(map(str, kept.index), map(str, kept[variant]), strict=True))
-        is_own = texts.get("program.command", _NULL) == _NULL and texts["algorithm.sign"] != _NULL
+        is_own = texts.get(PROGRAM_KEY, _NULL) == _NULL and texts["algorithm.sign"] != _NULL
         by_variant[variant] = _get_algorithm_defaults() | texts if is_own else None
     return by_variant
 

@@ -22,10 +22,11 @@ from minrl.analysis.runs import (
     IMPORTED,
     Runs,
 )
+from minrl.analysis.runs.contents import PROGRAM_SETTINGS
 from minrl.analysis.runs.declarations import merge_declarations
 from minrl.analysis.runs.frames import build_metric_table, format_grid_cells, format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED, renumber_bases
-from minrl.analysis.runs.stores.history import MetricHistory
+from minrl.analysis.runs.stores.history import MetricHistory, matches_any_glob
 from minrl.config import default_settings
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -46,7 +47,7 @@ _IDENTITY_COLUMNS = (
 
 _MACHINE_COLUMNS = ("hardware", keys.PARAM_BASE_WEIGHTS)  # older versions do not record the latter
 _STEPS_KEY = "trainer.steps"
-_PROGRAM_PREFIXES = ("program.", "resources.")  # the settings of a custom trainer
+_SETTINGS_OF_ANY_TRIAL = (PROGRAM_SETTINGS, "resources.*")
 
 
 def pool_sweeps(sources: Sequence[Runs], accept: bool = False) -> Runs:
@@ -151,7 +152,7 @@ def _drop_base_seed_axis(source: Runs) -> Runs:
 
 def _check_same_scale(sources: Sequence[Runs]) -> None:
     """Raises `ConfigError` if the scales differ. Other trainers have no real scale."""
-    scaled = [source for source in sources if source.use_minrl_trainer]
+    scaled = [source for source in sources if source.has_standard_settings]
     scale_of = {source.sweep: " and ".join(sorted(set(source.runs["scale"].dropna()))) for source in scaled}
     if len(set(scale_of.values())) > 1:
         scales = ", ".join(f"{sweep} is {scale or 'of no recorded scale'}" for sweep, scale in scale_of.items())
@@ -192,23 +193,23 @@ def _fill_missing_settings(sources: Sequence[Runs], axes: tuple[str, ...]) -> li
     filled = []
     for source in sources:
         added = {name: default[name] for name in sorted(settings - set(source.runs.columns))}
-        if not source.use_minrl_trainer:
-            added = _defaults_for_other_trainer(source, added, axes)
+        if not source.has_standard_settings:
+            added = _select_pairing_defaults(source, added, axes)
         if not source.are_trials and BASE_SEED in added:
             added[BASE_SEED] = _infer_base_seeds(source, sources, added[BASE_SEED])
         filled.append(replace(source, runs=source.runs.assign(**added)) if added else source)
     return filled
 
 
-def _defaults_for_other_trainer(source: Runs, default: Mapping[str, Any], axes: tuple[str, ...]) -> dict[str, Any]:
-    """Selects the defaults that pairing needs. minrl's other defaults do not apply to another trainer's runs.
+def _select_pairing_defaults(source: Runs, default: Mapping[str, Any], axes: tuple[str, ...]) -> dict[str, Any]:
+    """Selects the defaults that pairing needs. minrl's other defaults do not describe these runs.
 
     Their number of steps decides which steps are early and late. It is that of the longest run, as without pooling.
     """
     added = {
         name: value
         for name, value in default.items()
-        if name in (BASE_SEED, *axes) or name.startswith(_PROGRAM_PREFIXES)
+        if name in (BASE_SEED, *axes) or matches_any_glob(name, _SETTINGS_OF_ANY_TRIAL)
     }
     if _STEPS_KEY in default:
         added[_STEPS_KEY] = source.metrics["step"].max()

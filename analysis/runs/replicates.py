@@ -10,6 +10,7 @@ from typing import NamedTuple
 import pandas as pd
 
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.contents import PROGRAM_KEY
 from minrl.core import keys
 from minrl.core.seeds import format_seed_ranges as format_seed_ranges
 
@@ -149,7 +150,7 @@ class _BaseRecord(NamedTuple):
 
 
 def _read_base_records(runs: Runs) -> Iterator[_BaseRecord]:
-    names = (BASE_SEED, keys.PARAM_BASE_WEIGHTS, "hardware", "model.path", "program.command")
+    names = (BASE_SEED, keys.PARAM_BASE_WEIGHTS, "hardware", "model.path", PROGRAM_KEY)
     for seed, weights, hardware, *external in zip(*map(runs.read_column, names), strict=True):
         has_processor = hardware is not None and all(value is None for value in external)
         # The number of cores does not matter, because base models are trained with their own number of threads.

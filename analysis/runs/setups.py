@@ -10,11 +10,12 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.columns import read_columns
+from minrl.analysis.runs.contents import PROGRAM_KEY
 from minrl.config.run_names import RunDescription, build_run_description, format_run_descriptions
 from minrl.core import keys
 
 SETUP_COLUMNS = ("model", "task", "heldout")
-_SETUP_PREFIXES = ("model.", "task.", "evaluation.", "program.command")  # settings that describe the model and the task
+_SETUP_PREFIXES = ("model.", "task.", "evaluation.", PROGRAM_KEY)  # settings that describe the model and the task
 
 
 def add_setup_columns(table: pd.DataFrame) -> pd.DataFrame:

@@ -56,7 +56,7 @@ def open_sources(
     sweeps: list[Runs] = []
     for source in sources:
         opened = read_source(source, ALL_KEYS if find_imported_archive(runs_dir, source) else metric_keys)
-        is_foreign = any(runs.unread and not runs.use_minrl_trainer for runs in opened)
+        is_foreign = any(runs.unread and not runs.has_standard_metrics for runs in opened)
         sweeps += read_source(source, ALL_KEYS) if is_foreign else opened
     names = [(runs.source, runs.sweep) for runs in sweeps]
     for name in names:

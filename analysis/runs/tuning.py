@@ -6,6 +6,7 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.axis_rules import BEST
+from minrl.analysis.runs.contents import list_setting_columns
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.core.errors import ConfigError
@@ -35,7 +36,7 @@ def reject_tuning_runs(runs: Runs) -> None:
 def drop_tuned_settings(settings: pd.DataFrame, runs: Runs) -> pd.DataFrame:
     """The rows of `settings`, by key, without those that were tuned for each variant, or are at its best value."""
     best = [axis for axis, rule in runs.axis_rules.items() if rule == BEST]
-    tuned = {name for key in (*_get_tuning_grid(runs), *best) for name in (key, f"program.values.{key}")}
+    tuned = {name for key in (*_get_tuning_grid(runs), *best) for name in list_setting_columns(key)}
     return settings.loc[[key for key in settings.index if key not in tuned]]
 
 
@@ -71,7 +72,7 @@ def describe_tuned_settings(runs: Runs) -> str | None:
     parts = []
     for key, values in _get_tuning_grid(runs).items():
         table = runs.runs[runs.runs["variant"].isin([variant for variant in tuned if key in tuned[variant]])]
-        column = next((name for name in (key, f"program.values.{key}") if name in table), None)
+        column = next((name for name in list_setting_columns(key) if name in table), None)
         chosen = f" ({_format_chosen_values(table, column)})" if column and len(table) else ""
         parts.append(f"{key} from {', '.join(map(format_scalar, values))}{chosen}")
     others = [variant for variant in runs.variants if variant not in (*tuned, UNTRAINED_VARIANT)]

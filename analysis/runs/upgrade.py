@@ -18,6 +18,7 @@ import pandas as pd
 
 from minrl.analysis.runs import IMPORTED, Runs
 from minrl.analysis.runs.columns import read_columns
+from minrl.analysis.runs.contents import PROGRAM_KEY
 from minrl.analysis.runs.default_rewards import REWARD_COLUMN, list_default_rewards
 from minrl.analysis.runs.evaluations import (
     HEADLINE,
@@ -217,7 +218,7 @@ def _find_training_versions(runs: Runs) -> dict[str, TrainingVersion]:
 
     # Runs do not record with which rules they played episodes. These matter only if they had any.
     episodes: TrialEnvironment = {} if keys.EPISODE_TURNS in runs.all_keys else {"episode_version": None}
-    names = ("run_id", "program.command", "code_hash", ORIGIN)
+    names = ("run_id", PROGRAM_KEY, "code_hash", ORIGIN)
     rows = zip(*map(runs.read_column, names), _find_replaced_rewards(runs), strict=True)
     versions = {}
     for row, (run, command, label, origin, has_replaced_rewards) in enumerate(rows):

@@ -141,7 +141,7 @@ def format_score_table(
         if has_runs:
             row.append(_format_run_count(method_rows))
         rows.append(row)
-    with_k = runs.use_minrl_trainer or len({k for name, k in sets.items() if name != mean_column} - {0}) > 1
+    with_k = runs.has_standard_metrics or len({k for name, k in sets.items() if name != mean_column} - {0}) > 1
     head = [_format_column_heading(name, k if with_k and name != mean_column else 0, runs) for name, k in sets.items()]
     if mean_column is not None and with_difference:
         numbers = choose_number_format([next(iter(ranked.values())).difference])
@@ -155,7 +155,7 @@ def format_score_table(
 
 
 def _format_column_heading(name: str, k: int, runs: Runs) -> str:
-    return (name.replace("_", " ") if runs.use_minrl_trainer else name) + (f", average@{k}" if k else "")
+    return (name.replace("_", " ") if runs.has_standard_metrics else name) + (f", average@{k}" if k else "")
 
 
 def _build_table_note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool, with_difference: bool) -> str:

@@ -47,7 +47,7 @@ def render_final_scores_markdown(runs: Runs, paper: bool = True, against: str | 
         compute_benchmark_differences(Comparisons([runs], checks=False).at_all_values(), against) if is_tested else {},
     )
     measure = choose_runs_measure(runs)
-    lines = format_markdown_header(runs, measure.name if runs.use_minrl_trainer else "scores at the end")
+    lines = format_markdown_header(runs, measure.name if runs.has_standard_metrics else "scores at the end")
     lines.append(TextTable(text.head, text.rows, "lr").markdown())
     lines += ["", escape_markdown(text.note)]
     lines += [escape_markdown(f"{line}.") for line in list_comparison_notes(runs, against)]
@@ -56,7 +56,7 @@ def render_final_scores_markdown(runs: Runs, paper: bool = True, against: str | 
         generalizes = has_base_model_per_seed(runs) or len(base_seeds) >= MIN_BASES_FOR_RECIPE
         scope = "any base model trained the same way" if generalizes else "these base models"
         lines.append(f"The runs start from {len(base_seeds)} base models. The intervals apply to {scope}.")
-    has_paper_table = paper and measure.is_share and runs.use_minrl_trainer
+    has_paper_table = paper and measure.is_share and runs.has_standard_metrics
     return "\n".join(lines) + "\n" + (f"\n{_render_paper_table_1()}" if has_paper_table else "")
 
 

@@ -94,7 +94,7 @@ def compute_final_scores(runs: Runs, histories: RunHistories | None = None) -> p
             k = _parse_common_k(set_keys.end if cell else base_keys)
             rows.append((method, cell, name, k, mean, low, high, n, status_notes.get(cell, "")))
     table = pd.DataFrame(rows, columns=COLUMNS)
-    if not runs.use_minrl_trainer and table.loc[table["point"] == "", "mean"].isna().all():
+    if not runs.has_standard_metrics and table.loc[table["point"] == "", "mean"].isna().all():
         return table[table["point"] != ""].reset_index(drop=True)
     return table
 
@@ -120,7 +120,7 @@ def _find_keys_by_set(runs: Runs) -> dict[str, _HeldOutSetKeys]:
     if not benchmark_keys:
         main = (
             [get_endpoint(name).key for name in choose_primary_endpoints(runs)]
-            if not runs.use_minrl_trainer and not held_out
+            if not runs.has_standard_metrics and not held_out
             else []
         )
         return held_out | {key: _HeldOutSetKeys([key], [key]) for key in main if key in runs.logged}

@@ -79,7 +79,7 @@ def _get_metric_headings(runs: Runs) -> dict[str, str]:
     if not measure.is_share:
         held_out = {key: measure.late_name for key in logged if key == CURVE + measure.metric}
     standard = held_out | {key: heading for key, heading in headings.items() if key in logged}
-    if runs.use_minrl_trainer:
+    if runs.has_standard_metrics:
         return standard
     imported = {
         panel.key: escape_markdown(panel.title) for panel in list_result_panels(runs) if panel.key != BENCHMARK_MEAN

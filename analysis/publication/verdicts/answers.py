@@ -237,7 +237,7 @@ def _describe_difference(difference: PairedDifference) -> str:
 
 def _list_missing_variant_lines(matches: MethodMatches, methods: Sequence[str], runs: Runs) -> list[str]:
     """What the user must add to the sweep file, so that the runs have all of these methods."""
-    if not runs.use_minrl_trainer:
+    if not runs.has_standard_settings:
         return []
     return [f"  {format_variant_line(method)}" for method in matches.absent if method in methods]
 

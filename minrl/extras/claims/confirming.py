@@ -66,7 +66,7 @@ def read_spec_from_archive(archive: str, runs_dir: Path) -> SweepSpec:
     """
     runs = open_source(archive, runs_dir, metric_keys=(keys.REWARD_ACCURACY,))
     required_keys = ("scale", "overrides", "variants", "axes", "seeds")
-    if not runs.use_minrl_trainer or runs.plan is None or not runs.plan.keys() >= set(required_keys):
+    if not runs.has_standard_settings or runs.plan is None or not runs.plan.keys() >= set(required_keys):
         raise ConfigError(f"{archive} does not record how to train its runs: give the sweep file")
     content = {key: runs.plan[key] for key in (*required_keys, "tuned") if runs.plan.get(key)}
     content[keys.EVALUATIONS] = {

@@ -114,7 +114,7 @@ def _choose_metrics(comparisons: Comparisons, runs: Runs, endpoints: Sequence[st
     if not comparisons.collapses.by_run.keys().isdisjoint(runs.runs["run_id"]):  # any score may show the collapse
         shown += choose_table_endpoints(runs)
     needed = {key for key in runs.logged if is_measured_by(key, shown)}
-    if not runs.use_minrl_trainer:
+    if not runs.has_standard_metrics:
         logged_as = {
             original for original, minrl_name in comparisons.runs.declared.names.items() if minrl_name in needed
         }
