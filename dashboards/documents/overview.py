@@ -1,6 +1,10 @@
 """An overview of the runs: variants with their colours, sections of metrics, and the models and tasks."""
 
+import json
+import os
 from collections.abc import Collection
+from dataclasses import asdict
+from pathlib import Path
 from typing import Any
 
 from minrl.analysis.claims.claims_file import CLAIMS_FILE, find_claims_file
@@ -11,9 +15,10 @@ from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.setups import describe_run_setup
+from minrl.analysis.runs.source import parse_archive_source
+from minrl.core.addresses import default_tracking_uri, redact_credentials
 from minrl.dashboards.documents.figure import list_applicable_figures
 from minrl.dashboards.documents.panels import build_health_sections, build_metric_sections
-from minrl.dashboards.documents.python_code import format_open_study_call
 from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 
 NUM_DIFFERENCE_PANELS = 2  # number of panels in each of the first two sections that have differences
@@ -53,7 +58,7 @@ def overview(session: DashboardSession) -> dict[str, Any]:
         "version": snapshot.version,
         "running": snapshot.is_running,
         "has_claims": find_claims_file(None, [source.sweep for source in snapshot.sources]) != CLAIMS_FILE,
-        "python": format_open_study_call(session),
+        "python": _format_open_study_call(session),
         "finished": int((runs.runs["state"] == "done").sum()),
         "smoothing": _choose_smoothing_windows(runs, noisy),
         "points": [
@@ -102,3 +107,32 @@ def _list_empty_views(snapshot: RunsSnapshot) -> list[str]:
     }
     has_data["settings"] = not snapshot.settings.empty
     return [view for view, is_filled in has_data.items() if not is_filled]
+
+
+def _format_open_study_call(session: DashboardSession) -> str | None:
+    """The Python call that opens the runs of the page in any folder; None if they have no file.
+
+    That of a report names no folder of this machine.
+    """
+    if not session.names:
+        return None
+    options = {name: value for name, value in asdict(session.read_options).items() if value not in (None, False, ())}
+    if "axes" in options:
+        options["axis"] = options.pop("axes")
+    if not session.sent:
+        options["runs_dir"] = os.path.abspath(session.runs_dir)
+        if session.tracking_uri != default_tracking_uri(session.runs_dir):
+            options["tracking_uri"] = redact_credentials(session.tracking_uri)
+    sources = json.dumps([_locate_source(name, session) for name in session.names], ensure_ascii=False)
+    return f"minrl.open_study({', '.join([sources, *(f'{name}={value!r}' for name, value in options.items())])})"
+
+
+def _locate_source(name: str, session: DashboardSession) -> str:
+    """Files and folders get their whole path, or in a report a relative one. Other names stay as they are."""
+    archive, sweep = parse_archive_source(name)
+    file = name.removesuffix(f":{sweep}") if archive and sweep else name
+    if name in session.live_sweep_names or not Path(file).exists():
+        return name
+    if session.sent:
+        return Path(name).name if Path(file).is_absolute() else name
+    return os.path.abspath(file) + name.removeprefix(file)

@@ -13,9 +13,8 @@ from minrl.analysis.runs.settings import select_studied_settings
 from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.dashboards.documents.next_command import suggest_next_command
 from minrl.dashboards.documents.session import DashboardSession
-from minrl.dashboards.documents.summary import summary
+from minrl.dashboards.documents.summary import suggest_next_command, summary
 from minrl.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
 from minrl.records.plan import write_plan
 from minrl.records.reevaluation import write_final_metrics

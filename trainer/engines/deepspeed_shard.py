@@ -28,7 +28,6 @@ from minrl.core.errors import ConfigError, DivergedError
 from minrl.core.gpus import name_gpus_by_number
 from minrl.core.rollout import Rollout, Scores, Scoring
 from minrl.trainer.algorithm.mini_batches import MiniBatch
-from minrl.trainer.engines.compiled_ops import load_deepspeed_ops
 from minrl.trainer.engines.deepspeed_settings import (
     build_deepspeed_config,
     count_logit_chunks,
@@ -39,6 +38,7 @@ from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.update_metrics import compute_actor_metrics, is_update_finite, merge_loss_totals
 from minrl.trainer.models.attention import get_compute_dtype
+from minrl.trainer.models.linker_path import quote_torch_library_path
 from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.lora import (
     adapter_autocast,
@@ -232,6 +232,26 @@ class DeepSpeedShard:
         self._engine.destroy()
 
 
+def _load_deepspeed_ops(offloaded: bool) -> None:
+    """Compiles the operators that an engine will use, or finds them compiled.
+
+    `offloaded`: an optimizer runs on the host. Compiling takes about half a minute per operator, once per home folder;
+    loading takes well under a second. Every rank must call this before any collective, because one rank may have to
+    wait here for another.
+    """
+    from deepspeed.accelerator import get_accelerator
+
+    quote_torch_library_path()
+    names = ["ShareMemCommBuilder"]
+    if offloaded:
+        names.append("CPUAdamBuilder")
+    for name in names:
+        builder = get_accelerator().create_op_builder(name)
+        if builder is None or not builder.is_compatible(verbose=False):  # shared-memory collectives are for CPUs only
+            continue
+        builder.load()
+
+
 def _initialize_deepspeed(root: _PolicyWrapper, config: TrialConfig, bf16: bool) -> Any:
     """Creates DeepSpeed's engine. DeepSpeed is imported only here, because it reads its environment when imported."""
     if not runs_on_gpu(config):
@@ -242,7 +262,7 @@ def _initialize_deepspeed(root: _PolicyWrapper, config: TrialConfig, bf16: bool)
     # torch warns about names that DeepSpeed uses.
     warnings.filterwarnings("ignore", category=FutureWarning, module="torch.distributed")
     _reset_deepspeed_counters()
-    load_deepspeed_ops(offloaded=config.engine.offload is not Offload.none)
+    _load_deepspeed_ops(offloaded=config.engine.offload is not Offload.none)
     _import_muon()
     name_gpus_by_number(os.environ)
     if config.engine.zero_stage == 3:  # it would gather a submodule's weights only when that is called

@@ -8,6 +8,8 @@ training.
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import compress
+from statistics import fmean
 
 import torch
 
@@ -20,7 +22,6 @@ from minrl.trainer.algorithm.gae import explained_variance
 from minrl.trainer.algorithm.loss import estimate_token_kl
 from minrl.trainer.rewards.accuracy import compute_score_metrics, unclosed_thinking_share
 from minrl.trainer.sampling.multi_turn.metrics import compute_episode_metrics, turns_to_json
-from minrl.trainer.step.reward_variance import reward_variation_metrics
 
 TokenDecoder = Callable[[Sequence[int]], tuple[str, ...]]  # returns the text that each token adds
 
@@ -136,6 +137,28 @@ def _entropy_and_kl_metrics(scores: Scores) -> dict[str, float]:
         keys.ROLLOUT_KL_K1: stats.kl_k1,
         keys.ROLLOUT_KL_K3: stats.kl_k3,
     }
+
+
+def reward_variation_metrics(groups: Sequence[Group], advantages: Sequence[GroupAdvantages]) -> dict[str, float]:
+    """group/varied/*: in how many groups the reward and its parts vary. Their means cannot show this.
+
+    A group counts for a metric if at least two of its responses have a value.
+    """
+    is_single = all(len(group.rollouts) == 1 for group in groups)
+    values: dict[str, dict[int, list[float]]] = defaultdict(lambda: defaultdict(list))
+    for index, (group, group_advantages) in enumerate(zip(groups, advantages, strict=True)):
+        group_index = 0 if is_single else index
+        scored = [i not in group.unscored for i in range(len(group.rollouts))]
+        values[keys.GROUP_VARIED_REWARD][group_index] += compress(group_advantages.rewards, scored)
+        values[keys.GROUP_VARIED_SCORE][group_index] += compress(group.scores or (), scored)
+        for parts in group.parts:
+            for name, value in parts.items():
+                values[keys.group_varied_key(keys.score_part_name(name))][group_index].append(value)
+    varied = {
+        key: [min(group_values) < max(group_values) for group_values in by_group.values() if len(group_values) > 1]
+        for key, by_group in values.items()
+    }
+    return {key: fmean(varies) for key, varies in varied.items() if varies}
 
 
 def compute_advantage_metrics(

@@ -9,12 +9,23 @@ from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.conditions import Condition, ConditionState, describe_unchecked
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.footnotes import describe_collapse_effects, describe_test_methods
-from minrl.analysis.compare.json_record import JsonRecord
+from minrl.analysis.compare.json_record import (
+    JsonRecord,
+    build_comparison_document,
+    difference_to_json,
+    next_step_to_json,
+)
 from minrl.analysis.compare.notes import NoteKind, exclude_note_kinds
 from minrl.analysis.runs import Runs
 from minrl.core.errors import ConfigError
-from minrl.extras.gate.record import build_gate_record
-from minrl.extras.gate.requirements import RequirementResult, combine_gate_outcomes, format_requirement_result
+from minrl.extras.gate.requirements import (
+    GateOutcome,
+    RequirementResult,
+    combine_gate_outcomes,
+    format_requirement_result,
+    list_requirement_warnings,
+    suggest_gate_next_step,
+)
 
 
 @dataclass(frozen=True, repr=False)
@@ -62,7 +73,7 @@ class Gate:
     @cached_property
     def record(self) -> JsonRecord:
         """The data of ``minrl compare --require --json``. docs/reference/gate.md describes its fields."""
-        return build_gate_record(self._comparisons, self._against, self._tested, self._warnings)
+        return _build_gate_record(self._comparisons, self._against, self._tested, self._warnings)
 
     def __bool__(self) -> bool:
         return self.passed
@@ -120,3 +131,43 @@ def require_single_candidate(sources: Sequence[Runs], against: str | None, purpo
     if len(others) != 1:
         raise ConfigError(f"{purpose} one variant: name it with --of ({', '.join(others) or 'there is no other'})")
     return others[0]
+
+
+def _build_gate_record(
+    comparisons: Comparisons, against: str, results: Sequence[RequirementResult], warnings: Sequence[str]
+) -> JsonRecord:
+    """What ``--json`` prints, with one entry in "comparisons" for each requirement. See docs/reference/gate.md."""
+    answer = combine_gate_outcomes(results)
+    deciding = next(result for result in results if result.answer is answer)
+    warnings = [*warnings, *(line for result in results for line in list_requirement_warnings(result))]
+    entries = [_requirement_to_json(comparisons, result) for result in results]
+    step = suggest_gate_next_step(deciding)
+    return build_comparison_document(
+        _name_gate_verdict(deciding), int(answer), comparisons, against, entries, step, warnings
+    )
+
+
+def _name_gate_verdict(result: RequirementResult) -> str:
+    if result.answer is not GateOutcome.opposite:
+        return result.answer.name
+    if result.flaws:
+        return "incomplete"
+    if result.collapses:
+        return "collapsed"
+    if result.difference.failure:
+        return "not_comparable"
+    return "opposite" if result.difference.is_tested else "alarm"
+
+
+def _requirement_to_json(comparisons: Comparisons, result: RequirementResult) -> JsonRecord:
+    requirement = result.requirement
+    return {
+        "verdict": _name_gate_verdict(result),
+        "metric": result.difference.metric,
+        "requirement": str(requirement),
+        **difference_to_json(comparisons, result.difference),
+        "alarm_at": result.alarm,
+        "incomplete": list(result.flaws),
+        "unchanged_passes": result.fit.passing if result.fit and result.difference.is_tested else None,
+        "next_step": next_step_to_json(suggest_gate_next_step(result)),
+    }

@@ -3,10 +3,13 @@
 Toy models and fine-tuned models are kept under the hash of everything that shapes them.
 """
 
+import hashlib
 import itertools
 import sys
 from collections.abc import Iterator
-from dataclasses import replace
+from contextlib import suppress
+from dataclasses import asdict, replace
+from itertools import islice
 from pathlib import Path
 
 import torch
@@ -16,11 +19,15 @@ from minrl.config import EngineConfig, SftRecipe, TrialConfig, needs_base_traini
 from minrl.config.choices import Attention
 from minrl.config.device import pick_device
 from minrl.core.allocator import keep_freed_memory
-from minrl.core.errors import ConfigError
-from minrl.core.files import reset_file_permissions, translate_disk_errors, write_json
+from minrl.core.errors import ConfigError, DamagedError
+from minrl.core.file_hashes import hash_json
+from minrl.core.files import read_json, reset_file_permissions, translate_disk_errors, write_json
+from minrl.core.package import stored_name
 from minrl.core.rollout import Problem
 from minrl.core.seeds import derive_seed
 from minrl.records.cached_folders import ensure_cached_folder
+from minrl.records.checksums import find_checksum_mismatches
+from minrl.records.result_versions import toy_training_version
 from minrl.trainer.custom_code.stop_signals import confirm_custom_results
 from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask, SupervisedTask, Task
@@ -29,15 +36,15 @@ from minrl.trainer.models.build import build_character_tokenizer, load_policy, l
 from minrl.trainer.models.packing import pack_by_token_budget
 from minrl.trainer.models.pretrained import find_pretrained_model
 from minrl.trainer.models.saving import copy_base_model_files, save_chat_template, save_model
-from minrl.trainer.recording.trial_ids import base_model_hash
+from minrl.trainer.recording.trial_ids import TRIAL_ONLY_SETTINGS, base_model_hash
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from minrl.trainer.sampling.transformers_sampler import build_generation_config
 from minrl.trainer.tasks.arithmetic import ArithmeticTask
-from minrl.trainer.trial.base_models.reuse import TRAINING_HASH_KEY, find_identical_base_model, hash_toy_training
 from minrl.trainer.trial.base_models.sft_loss import encode_with_prefixes, sft_forward_backward, token_counts
 from minrl.trainer.trial.base_models.toy_training import StepCallback, train_toy_base
 
 BaseModelReport = dict[str, object]  # the content of report.json
+TRAINING_HASH_KEY = "training"  # key in report.json
 
 
 def ensure_base_model(
@@ -85,8 +92,8 @@ def _train_and_save_toy(config: TrialConfig, task: Task, folder: Path, on_step: 
             f"task {config.task.name} has no demonstrations to train a toy base on: "
             "set model.path to a Hugging Face model, or give the task a demonstrations() method"
         )
-    key = hash_toy_training(config, task) if type(task) is ArithmeticTask else None
-    identical_base = None if key is None else find_identical_base_model(folder.parent, key)
+    key = _hash_toy_training(config, task) if type(task) is ArithmeticTask else None
+    identical_base = None if key is None else _find_identical_base_model(folder.parent, key)
     if identical_base is None:
         model, tokenizer = train_toy_base(config, task, on_step)
     else:
@@ -101,6 +108,32 @@ def _train_and_save_toy(config: TrialConfig, task: Task, folder: Path, on_step: 
     if key is not None:
         report[TRAINING_HASH_KEY] = key
     return report
+
+
+def _hash_toy_training(config: TrialConfig, task: ArithmeticTask) -> str:
+    """A hash of the model's settings, the device, the version of the training, and all demonstrations it may read.
+
+    A base model's id covers all of its task's settings. Many of them, such as the number of problems, change no
+    demonstration and so no weight. The weights of a model with the same hash are therefore copied.
+    """
+    recipe, seed = config.model.base, config.model.base_seed
+    skill = islice(task.demonstrations(derive_seed(seed, "skill"), 0.0), recipe.skill_steps * recipe.batch_size)
+    habit = task.demonstrations(derive_seed(seed, "habit"), recipe.direct_share)
+    examples_hash = hashlib.sha256()
+    for example in (*skill, *islice(habit, recipe.habit_steps * recipe.batch_size)):
+        examples_hash.update(repr(example).encode())
+    model = {name: value for name, value in asdict(config.model).items() if name not in TRIAL_ONLY_SETTINGS}
+    version = toy_training_version(stored_name(ArithmeticTask.__module__))
+    return hash_json([model, config.resources.gpus > 0, version, examples_hash.hexdigest()])
+
+
+def _find_identical_base_model(bases_dir: Path, key: str) -> Path | None:
+    """An intact base model with this `_hash_toy_training`."""
+    for report in sorted(bases_dir.glob("*/report.json")):
+        with suppress(DamagedError, OSError, ValueError):  # its own trials repair it
+            if read_json(report).get(TRAINING_HASH_KEY) == key and not list(find_checksum_mismatches(report.parent)):
+                return report.parent
+    return None
 
 
 def _fine_tune_and_save(

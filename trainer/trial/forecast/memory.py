@@ -25,7 +25,6 @@ from minrl.trainer.models.attention_choice import AttentionKind, choose_attentio
 from minrl.trainer.models.decoder_shape import DecoderShape, Precision, StoredBytes, estimate_stored_bytes
 from minrl.trainer.models.prompt_lengths import peak_tokens_in_flight
 from minrl.trainer.models.prompt_sharing import count_stored_tokens
-from minrl.trainer.trial.forecast.offloading import estimate_gradient_sum_bytes, estimate_offloaded_bytes
 from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 
 GIB = 2**30
@@ -220,9 +219,9 @@ def estimate_memory(
     host = 0.0
     if engine.offload is not Offload.none:
         largest = 0 if lora_rank else max(shape.head_parameters, shape.hidden_size * shape.intermediate_size)
-        host = estimate_offloaded_bytes(config, trained, largest, width)
+        host = _estimate_offloaded_bytes(config, trained, largest, width)
         optimizer = 0.0
-        gradients = estimate_gradient_sum_bytes(config, trained, width)
+        gradients = _estimate_gradient_sum_bytes(config, trained, width)
     if engine.offload is Offload.all:
         host += frozen * width
         weights = 0.0
@@ -325,3 +324,32 @@ def _sampler_bytes(
 def sampler_has_own_weights(config: TrialConfig) -> bool:
     """Whether the sampler has its own weights: with vLLM, and with an engine that may shard its weights."""
     return config.rollout.backend is GeneratorBackend.vllm or config.engine.backend is EngineBackend.deepspeed
+
+
+# --- offloading -------------------------------------------------------------------------------------------------------
+# What DeepSpeed allocates if it offloads the optimizer. `tests/trainer/engines/test_offloading.py` counts it.
+
+
+def _estimate_offloaded_bytes(config: TrialConfig, trained: int, largest: int, weight_bytes: int) -> float:
+    """The host's memory of all ranks, for `trained` parameters of `weight_bytes` each. Frozen weights are extra.
+
+    largest: the values of the largest trained parameter.
+    """
+    engine = config.engine
+    optimizer = 16 * trained  # in float32: weight, gradient, and two moments
+    if engine.zero_stage < 3:
+        # New weights pass through a copy, and each rank has a buffer for one gradient.
+        transfers = weight_bytes * (trained + engine.ranks * largest)
+        sums_on_host = engine.zero_stage == 2 and weight_bytes == 4
+        return optimizer + transfers + (4 * trained if sums_on_host else 0)
+    weights = weight_bytes * trained / engine.ranks if engine.offload is Offload.all else 0
+    if weights and config.resources.gpus:  # DeepSpeed always pins these, and PyTorch rounds their size up
+        weights = 2 ** math.ceil(math.log2(weights))
+    return optimizer + 4 * trained + engine.ranks * weights  # ZeRO-3 sums micro-batches on the host
+
+
+def _estimate_gradient_sum_bytes(config: TrialConfig, trained: int, weight_bytes: int) -> float:
+    """What stays on each GPU in spite of offloading: ZeRO 1 and 2 sum micro-batches there, in float32."""
+    whole = 4 * trained if config.engine.zero_stage == 1 else 0
+    has_summed_shard = config.engine.zero_stage < 3 and weight_bytes == 2
+    return whole + (4 * trained / config.engine.ranks if has_summed_shard else 0)

@@ -8,8 +8,7 @@ from transformers import GPT2Config, GPT2LMHeadModel, LlamaConfig, PreTrainedMod
 from transformers.models.auto.modeling_auto import AutoModelForCausalLM
 
 from minrl.trainer.sampling.decoding.kv_cache import KVCache
-from minrl.trainer.sampling.decoding.network import NativeDecoder, find_unsupported_reason
-from minrl.trainer.sampling.decoding.projection import FusedLinear
+from minrl.trainer.sampling.decoding.network import FusedLinear, NativeDecoder, find_unsupported_reason
 
 CPU = torch.device("cpu")
 SHAPE = {

@@ -18,7 +18,7 @@ from minrl.sweeps.planning.ledger import read_trial_rows
 from minrl.sweeps.progress.table import print_trial_details
 from minrl.sweeps.progress.views import SweepProgress, make_progress_view
 from minrl.trainer.algorithm.advantage import compute_advantages
-from minrl.trainer.step.reward_variance import reward_variation_metrics
+from minrl.trainer.step.rollout_metrics import reward_variation_metrics
 from minrl.trainer.trial.display.no_signal import NO_THINKING, find_no_signal_warnings
 from tests.conftest import Minrl
 
