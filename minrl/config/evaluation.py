@@ -34,7 +34,7 @@ class EvaluationConfig:
     mean_of_sets: bool = False
     """In the overall accuracy, such as `val/all`, each benchmark has the same weight. Otherwise each problem has."""
     max_response_length: int | None = None
-    """Cut responses off after this many tokens, at most `rollout.max_response_length`; null for that limit."""
+    """Most tokens of a response; null for `rollout.max_response_length`. It can be higher or lower."""
     max_turns: int | None = None
     """Most messages of the model in an evaluated episode; null for `task.max_turns`. It can be higher or lower."""
     last_weights_k: int | None = field(default=None, metadata=OPERATIONAL)

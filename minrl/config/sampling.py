@@ -15,12 +15,14 @@ class SamplingOptions:
 
     Temperature 0 takes the most likely token. Without `stops`, every response reaches its length limit, for rehearsals.
     `logprobs_of` are the ids of the problems whose responses need log-probabilities; None for all. It changes no token.
+    `max_tokens` lets responses be longer than the sampler's own limit.
     """
 
     temperature: float = 1.0
     top_p: float = 1.0
     stops: bool = True
     logprobs_of: frozenset[str] | None = field(default=None, compare=False)
+    max_tokens: int | None = field(default=None, compare=False)
 
     @property
     def is_greedy(self) -> bool:
@@ -40,6 +42,11 @@ def eval_sampling_options(config: TrialConfig) -> SamplingOptions:
     """How evaluations sample: like training, unless `evaluation` has other settings."""
     temperature = config.evaluation.temperature
     return SamplingOptions(config.rollout.temperature if temperature is None else temperature, config.evaluation.top_p)
+
+
+def longest_response_limit(config: TrialConfig) -> int:
+    """The most tokens of any response of the trial, in training or in its planned evaluation."""
+    return max(config.rollout.max_response_length, config.evaluation.max_response_length or 0)
 
 
 def with_greedy_evaluation(config: TrialConfig) -> TrialConfig:

@@ -77,11 +77,8 @@ def _rollout_errors(config: TrialConfig) -> Iterator[str]:
     k1_advice = "evaluation.k=1 and evaluation.final_k=1"
     yield from find_sampling_errors(config.evaluation, max_k, "evaluation.temperature", "evaluation.top_p", k1_advice)
     limit = config.evaluation.max_response_length
-    if limit is not None and not 0 < limit <= config.rollout.max_response_length:
-        yield (
-            f"evaluation.max_response_length={limit} must be from 1 to rollout.max_response_length, which is "
-            f"{config.rollout.max_response_length}"
-        )
+    if limit is not None and limit < 1:
+        yield f"evaluation.max_response_length={limit} must be 1 or more, or null for the limit of training"
     if not 0 < config.rollout.gpu_memory_utilization < 1:
         yield (
             f"rollout.gpu_memory_utilization={config.rollout.gpu_memory_utilization} must be between 0 and 1: it is "

@@ -20,13 +20,12 @@ from minrl.core.values import pluralize
 from minrl.records.plan import Plan
 from minrl.sweeps.file.spec import MAX_LABEL_LENGTH, SweepSpec
 from minrl.sweeps.grid.overrides import format_override, format_override_value
-from minrl.sweeps.planning.evaluations import open_task
 from minrl.sweeps.planning.history import SweepHistory
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.planning.plan_settings import read_planned_inputs
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.custom_code.static_analysis import names_used_by_custom_code
-from minrl.trainer.custom_code.task_loading import data_paths
+from minrl.trainer.custom_code.task_loading import data_paths, open_task
 from minrl.trainer.evaluation.named import FINAL_SETTINGS, HELDOUT_SETS
 from minrl.trainer.evaluation.settings import is_dataset_task
 from minrl.trainer.recording.input_hashes import hash_trial_data

@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -26,8 +26,7 @@ from minrl.sweeps.planning.plan_changes import format_trial_names
 from minrl.sweeps.planning.submissions import get_submission_file, is_own_submission
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.custom_code.permission import check_task_code_allowed
-from minrl.trainer.custom_code.task_loading import close_task, load_task
-from minrl.trainer.custom_code.task_protocols import Task
+from minrl.trainer.custom_code.task_loading import open_task
 from minrl.trainer.data.copies import select_trained_problems
 from minrl.trainer.evaluation.named import FINAL_SETTINGS, NamedEvaluation, apply_evaluation_settings, list_task_modules
 from minrl.trainer.evaluation.settings import PHRASING_PARAMS, is_dataset_task, list_modules_in_overrides
@@ -194,15 +193,6 @@ def _find_trained_problems(trained: TaskConfig, evaluated: TaskConfig) -> set[st
     if len(leaked) == len(problems):
         raise ConfigError(f"all {len(problems)} of its questions are in the training set: use other held-out problems")
     return {problem.id for problem in leaked}
-
-
-@contextmanager
-def open_task(config: TaskConfig) -> Iterator[Task]:
-    task = load_task(config)
-    try:
-        yield task
-    finally:
-        close_task(task)
 
 
 def has_saved_models(trial: Path, has_storage: bool) -> bool:

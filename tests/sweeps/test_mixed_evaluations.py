@@ -65,7 +65,7 @@ class Sweep:
             groups = [make_group(index, size.k, index < count) for index in range(size.problems or PROBLEMS)]
             folder = record if name is None else clear_named_evaluation(record, name)
             stored = size if name is None else replace(size, fingerprint=size.fingerprint or "same")
-            save_final_evaluation(folder, STEPS, groups, stored, 1.0, config=record.config(), left_out=left_out)
+            save_final_evaluation(folder, STEPS, groups, stored, 1.0, left_out=left_out)
 
     def open(self):
         return open_sources(["mine"], self.runs_dir, metric_keys=KEY_PATTERNS)

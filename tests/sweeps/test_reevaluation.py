@@ -69,7 +69,7 @@ def test_an_added_evaluation_fails_resumes_and_reaches_later_seeds(run, write_sp
     run("sweep", write_spec(variants=GRPO), "--offline")
     trained = read_trained_files(trained_here)
     with monkeypatch.context() as patch:
-        patch.setattr("minrl.trainer.trial.named_evaluations._evaluate_model", lambda *_: 1 / 0)
+        patch.setattr("minrl.trainer.trial.named_evaluations.load_saved_model", lambda *_: 1 / 0)
         run("reevaluate", "small", "--k", "512", "--offline", code=1)
         run("reevaluate", "small", "--k", "8", "--offline", code=1)  # replaces it
     [row] = read_ledger(trained_here / "small")

@@ -151,5 +151,18 @@ def test_an_evaluations_length_limit_equals_sampling_with_that_limit():
 
     assert responses(make_evaluation_sampler(generator(NativeSampler, policy), config, tokenizer)) == responses(short)
     assert {reason for _, reason, _ in responses(short)} == {"stop", "length"}
-    with pytest.raises(ConfigError, match=r"evaluation\.max_response_length"):
-        compose(["rollout.max_response_length=4", "evaluation.max_response_length=5"])
+
+
+@pytest.mark.parametrize("backend", [NativeSampler, TransformersSampler])
+def test_an_evaluation_may_have_longer_responses_than_training(backend):
+    policy, tokenizer = model(), build_character_tokenizer()
+    config = compose([f"rollout.temperature={T}", "rollout.max_response_length=2", "evaluation.max_response_length=12"])
+    dtype = [torch.float32] if backend is NativeSampler else []
+    trained = backend(policy, tokenizer, config.rollout, *dtype)
+    longer = backend(policy, tokenizer, RolloutConfig(max_response_length=12, temperature=T), *dtype)
+
+    def responses(sampler):
+        return [rollout.response_ids for group in sampler.sample(PROBLEMS, 16, 3) for rollout in group]
+
+    assert responses(make_evaluation_sampler(trained, config)) == responses(longer)
+    assert max(map(len, responses(longer))) > 2 == max(map(len, responses(trained)))

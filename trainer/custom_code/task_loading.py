@@ -19,7 +19,8 @@ Some attributes of the class affect the ids of its trials:
 """
 
 import inspect
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from functools import cache
 from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
@@ -85,6 +86,16 @@ def close_task(task: Task) -> None:
         task.close()
     elif is_verify_concurrent(task) and callable(close_method := getattr(task, "close", None)):
         run_in_event_loop(close_method)
+
+
+@contextmanager
+def open_task(config: TaskConfig) -> Iterator[Task]:
+    """`load_task`, and `close_task` at the end."""
+    task = load_task(config)
+    try:
+        yield task
+    finally:
+        close_task(task)
 
 
 def is_verify_concurrent(task: Task) -> bool:

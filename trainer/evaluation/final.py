@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from minrl.config import TrialConfig
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.rollout import Group
@@ -49,15 +48,14 @@ def save_final_evaluation(
     averaged: AveragedWeightsResult | None = None,
     base: Mapping[str, float] | None = None,
     greedy: Mapping[str, float] | None = None,
-    config: TrialConfig | None = None,
+    by_set: bool = False,
     left_out: int = 0,
 ) -> MetricLine:
     """Stores the evaluation of the policy after `step`, replaces an earlier one, and returns its metrics.
 
     base: the metrics of the base model in the same evaluation. greedy: those of the greedy responses.
-    config, left_out: for a named evaluation, whose folder is `record`.
+    by_set: `evaluation.mean_of_sets`. left_out: the number of problems that do not count.
     """
-    by_set = (config or record.config()).evaluation.mean_of_sets
     last_k = size.k if averaged is None else size.last_weights_k or size.k
     metrics = compute_final_metrics(groups, last_k, keys.final_key, by_set) | {keys.timing_key("final"): seconds}
     if averaged is not None:

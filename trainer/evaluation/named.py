@@ -6,8 +6,12 @@ from typing import Any
 
 from minrl.config import TaskConfig, TrialConfig
 from minrl.config.compose import apply_overrides, flatten_override, override_key
+from minrl.config.measurement import SAMPLING_PARAMETERS
+from minrl.config.schema import REWARD_SETTINGS
+from minrl.core.errors import ConfigError
 from minrl.core.file_hashes import hash_json
 from minrl.core.masking import MASK, find_secrets, mask_certain_secrets, mask_secrets
+from minrl.records.evaluation import CHECKER_PARAMS, Evaluation
 from minrl.trainer.custom_code.approved_hashes import list_task_code_names
 from minrl.trainer.custom_code.task_loading import modules_named_in_task_params
 from minrl.trainer.evaluation.settings import (
@@ -18,7 +22,8 @@ from minrl.trainer.evaluation.settings import (
 )
 
 HELDOUT_SETS = "task.params.eval"
-_TEMPERATURE = "evaluation.temperature"
+_TEMPERATURE, _REWARD, _CORRECT_BY = "evaluation.temperature", "task.reward", "task.correct_by"
+_EXECUTION_PREFIXES = ("rollout", "engine", "task.concurrency", "task.timeout_s", "task.retries", "task.hang_timeout_s")
 # Those that the final evaluation reads, and that a saved model can get later.
 FINAL_SETTINGS = frozenset(
     f"evaluation.{name}"
@@ -102,15 +107,59 @@ def names_heldout_sets(override: str) -> bool:
 
 
 def is_greedy(settings: Sequence[str]) -> bool:
-    temperatures = [flatten_override(item) for item in settings if override_key(item) == _TEMPERATURE]
-    return bool(temperatures) and temperatures[-1][_TEMPERATURE] == 0
+    return _read_values(_unify_sampling_names(settings)).get(_TEMPERATURE) == 0
 
 
-def list_evaluation_overrides(trial: TrialConfig, settings: Sequence[str]) -> list[str]:
-    """`settings` after those that they imply for this trial.
+def resolve_evaluation(trial: TrialConfig, settings: Sequence[str]) -> Evaluation:
+    """The evaluation that `settings` describe for this trial. Raises `ConfigError` for invalid ones.
 
-    Named held-out sets replace the trial's. If its task reads no such files, the task `math` does. A trial without a
-    final evaluation gets `evaluation.k` responses. At temperature 0, one response is enough.
+    What they do not name is as in the trial's planned evaluation, with these exceptions. Named held-out sets replace
+    the trial's, and a named grader replaces all of its grading. At temperature 0, one response is enough.
+    """
+    settings = unify_setting_names(settings)
+    overrides = [*list_implied_overrides(trial, settings), *settings]
+    without_stop_rules = replace(trial.trainer, stop_at={}, stop_below={})  # they may name metrics of other sets
+    config = apply_overrides(replace(reset_grader(trial, settings), trainer=without_stop_rules), overrides)
+    if config.evaluation.final_k is None:
+        raise ConfigError("evaluation.final_k=null would sample no response: give 1 or more")
+    if is_math_task(config.task):
+        config = replace(config, task=keep_only_heldout_sets(config.task, ()))
+    execution = (item for item in settings if override_key(item).startswith(_EXECUTION_PREFIXES))
+    return replace(Evaluation.from_config(config), execution=tuple(execution))
+
+
+def unify_setting_names(settings: Sequence[str]) -> list[str]:
+    """The settings of an evaluation, with one name for each thing."""
+    settings = _unify_sampling_names(settings)
+    values = _read_values(settings)
+    decider = str(values.get(_CORRECT_BY))
+    if _REWARD in values or not (decider == "task" or ":" in decider):
+        return settings
+    # Such a grader needs no other, so it gives the scores, too.
+    as_reward = f"{_REWARD}=null" if decider == "task" else f"{_REWARD}='{decider}'"
+    return [as_reward if override_key(item) == _CORRECT_BY else item for item in settings]
+
+
+def _unify_sampling_names(settings: Sequence[str]) -> list[str]:
+    """In an evaluation, ``rollout.temperature`` means ``evaluation.temperature``, which wins if both have a value."""
+    unified = list(settings)
+    for parameter in SAMPLING_PARAMETERS:
+        given = [item for item in unified if override_key(item) == parameter.inherited]
+        if given and _read_values(unified).get(parameter.own) is None:
+            unified.append(f"{parameter.own}={given[-1].partition('=')[2]}")
+        unified = [item for item in unified if item not in given]
+    return unified
+
+
+def _read_values(settings: Sequence[str]) -> dict[str, Any]:
+    return {key: value for item in settings for key, value in flatten_override(item).items()}
+
+
+def list_implied_overrides(trial: TrialConfig, settings: Sequence[str]) -> list[str]:
+    """The overrides that come before `settings`.
+
+    If the trial's task reads no files of held-out sets, the task `math` does. A trial without a final evaluation gets
+    `evaluation.k` responses.
     """
     implied = []
     params = trial.task.params
@@ -124,13 +173,33 @@ def list_evaluation_overrides(trial: TrialConfig, settings: Sequence[str]) -> li
         implied += ["evaluation.k=1", "evaluation.final_k=1", "evaluation.top_p=1.0", "evaluation.greedy=true"]
     elif trial.evaluation.final_k is None:
         implied.append(f"evaluation.final_k={trial.evaluation.k}")
-    return [*implied, *settings]
+    return implied
+
+
+def reset_grader(trial: TrialConfig, settings: Sequence[str]) -> TrialConfig:
+    """The trial without what it has set for a grader that `settings` replace.
+
+    A threshold or a parameter alone adjusts the trial's grader. But a setting of the answer checker names that checker,
+    if the trial does not use it.
+    """
+    task, named = trial.task, _read_values(settings).keys()
+    checker_params = CHECKER_PARAMS if is_dataset_task(task) else ()
+    uses_checker = task.reward is None or task.correct_by == "task"
+    naming_params = checker_params[:1] if uses_checker or not checker_params else (*checker_params, "take")
+    if named & {_REWARD, *(f"task.params.{name}" for name in naming_params)}:
+        fields: Sequence[str] = REWARD_SETTINGS
+        task = replace(task, params={name: value for name, value in task.params.items() if name not in checker_params})
+    elif _CORRECT_BY in named:
+        fields = ("correct_from",)
+    else:
+        return trial
+    defaults = {name: getattr(TaskConfig(), name) for name in (*fields, "threshold_confirmed")}
+    return replace(trial, task=replace(task, **defaults))
 
 
 def apply_evaluation_settings(trial: TrialConfig, settings: Sequence[str]) -> TrialConfig:
     """The trial's configuration in a named evaluation. Raises `ConfigError` for invalid settings."""
-    config = apply_overrides(trial, list_evaluation_overrides(trial, settings))
-    return replace(config, task=keep_only_heldout_sets(config.task, ())) if is_math_task(config.task) else config
+    return resolve_evaluation(trial, settings).apply_to(trial)
 
 
 def list_task_modules(task: TaskConfig) -> list[str]:

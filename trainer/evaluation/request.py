@@ -2,7 +2,7 @@
 
 import os
 import tempfile
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -30,7 +30,6 @@ class EvaluationRequest:
     temperature: float | None = None  # if this or `top_p` is None, it is that of the trial's evaluations, or 1
     top_p: float | None = None
     single_turn: bool = False  # without the tools, replies and stop strings of any task
-    left_out: Collection[str] | None = None  # the ids of the problems that were trained on, if they are known
 
 
 def choose_default_k(temperature: float | None) -> int:

@@ -8,6 +8,8 @@ from dataclasses import dataclass, replace
 from types import SimpleNamespace
 from typing import Any
 
+from transformers import PreTrainedTokenizerBase
+
 from minrl.config import TaskConfig, TrialConfig
 from minrl.config.compose import apply_overrides, override_key
 from minrl.config.measurement import EPISODE_RULES
@@ -26,6 +28,7 @@ from minrl.trainer.custom_code.tools import (
     load_tool_schemas,
 )
 from minrl.trainer.evaluation.settings import check_recorded_code_allowed, is_dataset_task
+from minrl.trainer.models.prompts import encode_prompts, set_tool_schemas
 from minrl.trainer.sampling.multi_turn.check import get_stop_strings
 
 SINGLE_TURN_HINT = "add --single-turn to evaluate without tools and replies"
@@ -58,6 +61,15 @@ class ModelRules:
     def is_plain(self) -> bool:
         """Whether a response has one turn and no stop strings."""
         return not self.has_turns and not get_stop_strings(self.task, self.settings)
+
+    def measure_prompts(self, tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem]) -> list[int]:
+        """The length of each prompt in tokens. Afterwards, the tokenizer's prompts describe the tools."""
+        set_tool_schemas(tokenizer, load_tool_schemas(self.task, self.settings))
+        return list(map(len, encode_prompts(tokenizer, problems)))
+
+    def count_observation_tokens(self, config: TrialConfig) -> int:
+        """The room that each prompt needs for a first observation."""
+        return config.rollout.max_prompt_length if find_episode_hook(self.task, self.settings, "start_episode") else 0
 
     def summarize(self) -> dict[str, Any]:
         """The rules that are in effect, for JSON."""

@@ -16,10 +16,10 @@ from minrl.core.errors import ConfigError
 from minrl.core.notes import print_note_once
 from minrl.core.rollout import Group, Problem
 from minrl.records.directory import TrialRecord
+from minrl.records.evaluation import Evaluation
 from minrl.trainer.custom_code.open_episodes import close_ungraded_episodes
 from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import Task
-from minrl.trainer.custom_code.tools import find_episode_hook, load_tool_schemas
 from minrl.trainer.data.check import check_columns
 from minrl.trainer.data.copies import select_trained_problems
 from minrl.trainer.data.heldout_sample import select_fixed_sample
@@ -45,7 +45,7 @@ from minrl.trainer.evaluation.rules import (
     has_episode_rules,
     load_episode_rules,
 )
-from minrl.trainer.evaluation.sampling import OnProgress, sample_and_grade_problems
+from minrl.trainer.evaluation.sampling import OnProgress, evaluate_model, load_saved_model
 from minrl.trainer.evaluation.settings import (
     DEFAULT_RESPONSE_LIMIT,
     PHRASING_PARAMS,
@@ -58,7 +58,6 @@ from minrl.trainer.evaluation.settings import (
     sets_thread_count,
     with_evaluation_sampling,
 )
-from minrl.trainer.models.prompts import encode_prompts, set_tool_schemas
 from minrl.trainer.recording.input_hashes import find_changed_eval_inputs
 from minrl.trainer.rewards.reward_functions import check_reward_functions
 
@@ -98,6 +97,16 @@ class EvaluationPlan:
     def response_limit_for(self, rules: ModelRules) -> int:
         """`limit` for the model with these rules."""
         return rules.max_response_length or self.limit
+
+    def build_evaluation(self, rules: ModelRules) -> Evaluation:
+        """The evaluation of the model with these rules."""
+        evaluation = Evaluation.from_config(self.config).with_responses(self.asked.k)
+        limit, turns = self.response_limit_for(rules), rules.settings.max_turns
+        return replace(
+            evaluation,
+            problems=replace(evaluation.problems, count=self.asked.problems),
+            sampling=replace(evaluation.sampling, max_response_length=limit, max_turns=turns),
+        )
 
     def summarize_rules(self) -> list[dict[str, Any]]:
         """The rules of each model, for JSON."""
@@ -143,8 +152,7 @@ def plan_evaluation(request: EvaluationRequest) -> EvaluationPlan:
     models = [replace(model, template_kwargs=config.model.template_arguments) for model in models]
     task = load_task(config.task)
     check_reward_functions(task, config.task)
-    left_out = set(request.left_out or ())
-    heldout = [problem for problem in task.heldout() if problem.id not in left_out]
+    heldout = task.heldout()
     for warning in check_columns(config, task):
         log.warning("warning: %s", warning)
     problems = select_fixed_sample(heldout, request.problems)
@@ -154,9 +162,7 @@ def plan_evaluation(request: EvaluationRequest) -> EvaluationPlan:
         task, config, problems, is_named=not request.data and "task.name" in map(override_key, overrides)
     )
     rules = _choose_episode_rules(replace(request, overrides=overrides), trials, shared)
-    for model, model_rules in zip(models, rules, strict=True):
-        set_tool_schemas(model.tokenizer, load_tool_schemas(model_rules.task, model_rules.settings))
-    prompt_lengths = [list(map(len, encode_prompts(model.tokenizer, problems))) for model in models]
+    prompt_lengths = [own.measure_prompts(model.tokenizer, problems) for model, own in zip(models, rules, strict=True)]
     limit, length_from = _choose_response_limit(request, config, models, prompt_lengths, trials[0] is not None)
     for model, model_rules, lengths in zip(models, rules, prompt_lengths, strict=True):
         is_trial_limit = model_rules.max_response_length or (
@@ -164,9 +170,7 @@ def plan_evaluation(request: EvaluationRequest) -> EvaluationPlan:
         )
         if not is_trial_limit:  # a trial was trained with its own limit, so that fits
             check_fits_context_length(limit, [problem.id for problem in problems], lengths, model.positions, model.name)
-    longest = max(max(lengths) for lengths in prompt_lengths)
-    if any(find_episode_hook(model_rules.task, model_rules.settings, "start_episode") for model_rules in rules):
-        longest += config.rollout.max_prompt_length  # room for a first observation
+    longest = max(map(max, prompt_lengths)) + max(own.count_observation_tokens(config) for own in rules)
     rollout = replace(config.rollout, max_response_length=limit, max_prompt_length=longest)
     overlap_warnings = [
         line for model in models if (line := _describe_training_overlap(model, config, problems, request)) is not None
@@ -194,21 +198,16 @@ def plan_evaluation(request: EvaluationRequest) -> EvaluationPlan:
 
 
 def run_evaluation(
-    plan: EvaluationPlan,
-    make_progress_callback: Callable[[EvaluatedModel], OnProgress],
-    samplers: PolicySamplerCache | None = None,
+    plan: EvaluationPlan, make_progress_callback: Callable[[EvaluatedModel], OnProgress]
 ) -> EvaluationResult:
-    """Samples from one model after the other. `make_progress_callback` returns the progress callback for a model.
-
-    `samplers` keeps the sampler for another evaluation.
-    """
+    """Samples from one model after the other. `make_progress_callback` returns the progress callback for a model."""
     request = plan.asked
     if sets_thread_count(request.overrides):
         torch.set_num_threads(plan.config.engine.threads)
     try:
-        with closing(PolicySamplerCache()) as temporary:
+        with closing(PolicySamplerCache()) as samplers:
             groups = [
-                _sample_and_grade_model(plan, index, make_progress_callback(model), samplers or temporary)
+                _sample_and_grade_model(plan, index, make_progress_callback(model), samplers)
                 for index, model in enumerate(plan.subjects)
             ]
     finally:
@@ -246,16 +245,11 @@ def _sample_and_grade_model(
 ) -> list[Group]:
     """The graded responses of one of the plan's models, under its own rules."""
     model, rules, prompt_lengths, request = plan.subjects[index], plan.rules[index], plan.prompts[index], plan.asked
-    config = replace(
-        plan.config,
-        rollout=replace(plan.config.rollout, max_response_length=plan.response_limit_for(rules)),
-        evaluation=replace(plan.config.evaluation, max_turns=rules.settings.max_turns),
-    )
+    evaluation = plan.build_evaluation(rules)
     grader = rules.task if rules.grades and isinstance(rules.task, Task) else plan.task
     try:
-        return sample_and_grade_problems(
-            model, config, grader, plan.problems, prompt_lengths, request.k, request.seed, on_progress, rules, samplers
-        )
+        loaded = load_saved_model(model, evaluation.apply_to(plan.config), grader, prompt_lengths, samplers, rules)
+        return evaluate_model(evaluation, loaded, plan.problems, request.seed, on_progress)
     except ConfigError as error:
         if rules.has_other_problems and rules.has_turns:
             raise ConfigError(
@@ -365,7 +359,7 @@ def _describe_training_overlap(
     model: EvaluatedModel, config: TrialConfig, problems: Sequence[Problem], request: EvaluationRequest
 ) -> str | None:
     """A line if a trial's policy was trained on some of these problems. Its own task keeps them separate."""
-    if model.trial is None or request.left_out is not None:
+    if model.trial is None:
         return None
     trial_task, params = model.trial.config().task, dict(config.task.params)
     if trial_task.name == config.task.name:

@@ -1,25 +1,26 @@
 """Samples and grades a model's responses to problems, in chunks, and reports progress."""
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import starmap
+
+from transformers import PreTrainedTokenizerBase
 
 from minrl.config import RolloutConfig, TrialConfig
 from minrl.config.sampling import MIN_PROBLEMS_PER_CALL, problems_per_sampler_call
 from minrl.core.rollout import Group, Problem, Rollout
 from minrl.core.seeds import derive_seed
+from minrl.records.evaluation import Evaluation
 from minrl.trainer.custom_code.stop_signals import confirm_custom_results
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.evaluation.evaluated_model import EvaluatedModel
 from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
 from minrl.trainer.evaluation.rules import ModelRules
-from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.models.packing import pack_by_token_budget
 from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rewards.overlap import grade_each_batch
-from minrl.trainer.sampling import Sampler
+from minrl.trainer.sampling import Sampler, TrainingSampler
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
@@ -43,31 +44,41 @@ class SamplingProgress:
 OnProgress = Callable[[SamplingProgress], None]
 
 
-def sample_and_grade_problems(
-    model_path: str | EvaluatedModel,
-    config: TrialConfig,
-    task: Task,
+@dataclass(frozen=True)
+class LoadedModel:
+    """Weights that are ready to be evaluated, in a running trial or from a folder.
+
+    config: what `sampler` was built with. tokenizer: needed if the evaluation has a lower limit than that.
+    prompt_lengths: only for a sampler whose responses depend on their batch; those of the problems, in tokens.
+    """
+
+    sampler: TrainingSampler
+    config: TrialConfig
+    grade: Callable[[Sequence[Sequence[Rollout]]], list[Group]]
+    tokenizer: PreTrainedTokenizerBase | None = None
+    prompt_lengths: Sequence[int] | None = None
+
+
+def evaluate_model(
+    evaluation: Evaluation,
+    model: LoadedModel,
     problems: Sequence[Problem],
-    prompts: Sequence[int],
-    k: int,
     seed: int,
-    on_progress: OnProgress,
-    model_rules: ModelRules | None = None,
-    samplers: PolicySamplerCache | None = None,
+    on_progress: OnProgress = lambda progress: None,
+    shrink: Callable[[Group], Group] = lambda group: group,
 ) -> list[Group]:
-    """k graded responses to each problem, in order. `prompts` are the lengths of the prompts in tokens.
+    """The graded responses to each problem, in order. Every evaluation after training runs through this function.
 
-    `task` grades the responses. It also plays the episodes, unless the model has `model_rules`.
-    `samplers` keeps the sampler for the next model.
+    shrink: leaves out of a graded group what the caller does not need. The texts and tokens can take gigabytes.
 
-    With `generate`, chunks are the batches that `rollout.max_tokens_in_flight` allows, each with its own seed. So a
-    response depends on the other problems in its chunk, as in training. With the other samplers each response has its
+    With `prompt_lengths`, chunks are the batches that `rollout.max_tokens_in_flight` allows, each with its own seed. So
+    a response depends on the other problems in its chunk, as in training. With the other samplers each response has its
     own seed, and chunks change nothing. Equal arguments give equal responses on a CPU.
     """
-    model_rules = model_rules or ModelRules(task, config.task)
-    model = EvaluatedModel(model_path, model_path, None) if isinstance(model_path, str) else model_path
-    rules = EpisodeRules(replace(config, task=model_rules.settings), model_rules.task, model.full_model, max(prompts))
-    tokenizer = None if config.evaluation.max_response_length is None else load_tokenizer(model.full_model)
+    k, prompts = evaluation.sampling.k, model.prompt_lengths
+    config = replace(model.config, evaluation=evaluation.apply_to(model.config).evaluation)
+    sampler = make_evaluation_sampler(model.sampler, config, model.tokenizer)
+    chunks = list(_split_into_chunks(len(problems), prompts, k, config))
     graded = dict[int, Group]()
 
     def report_progress(phase: str) -> None:
@@ -76,45 +87,58 @@ def sample_and_grade_problems(
             SamplingProgress(len(graded), len(problems), phase, num_correct / (k * len(graded)) if graded else None)
         )
 
-    with closing(PolicySamplerCache()) as temporary:
-        sized_config = _size_config_for_evaluation(config, len(problems), k)
-        backend = (samplers or temporary).load_policy(model, sized_config, max(prompts))
-        sampler = make_evaluation_sampler(EpisodeSampler(backend, rules), config, tokenizer)
-        by_batch = isinstance(backend, TransformersSampler)
-        chunks = list(_split_into_chunks(prompts, k, config, by_batch))
+    def sample_chunk(index: int, rows: list[int]) -> list[list[Rollout]]:
+        report_progress("sampling")
+        per_call = k if prompts is None else _responses_per_call([prompts[row] for row in rows], k, config.rollout)
+        chunk_seed = derive_seed(seed, "evaluate", 0 if prompts is None else index)
+        sampled = _sample_in_several_calls(sampler, [problems[row] for row in rows], k, per_call, chunk_seed)
+        report_progress("checking")
+        return sampled
 
-        def sample_chunk(index: int, rows: list[int]) -> list[list[Rollout]]:
-            report_progress("sampling")
-            per_call = _responses_per_call([prompts[row] for row in rows], k, config.rollout) if by_batch else k
-            chunk_seed = derive_seed(seed, "evaluate", index if by_batch else 0)
-            sampled = _sample_in_several_calls(sampler, [problems[row] for row in rows], k, per_call, chunk_seed)
-            report_progress("checking")
-            return sampled
-
-        state = TrainerState.at_end(config)
-        grade = partial(grade_rollouts, task, config=config.task, state=state, tokenizer=rules.tokenizer)
-        graded_chunks = grade_each_batch(grade, starmap(sample_chunk, enumerate(chunks)), config)
-        for rows, groups in zip(chunks, graded_chunks, strict=True):
-            graded.update(zip(rows, groups, strict=True))
-        confirm_custom_results()
-        report_progress("done")
+    graded_chunks = grade_each_batch(model.grade, starmap(sample_chunk, enumerate(chunks)), config)
+    for rows, groups in zip(chunks, graded_chunks, strict=True):
+        graded.update(zip(rows, map(shrink, groups), strict=True))
+    confirm_custom_results()
+    report_progress("done")
     return [graded[row] for row in range(len(problems))]
 
 
-def _size_config_for_evaluation(config: TrialConfig, problems: int, k: int) -> TrialConfig:
+def load_saved_model(
+    model: EvaluatedModel,
+    config: TrialConfig,
+    task: Task,
+    prompts: Sequence[int],
+    samplers: PolicySamplerCache,
+    model_rules: ModelRules,
+) -> LoadedModel:
+    """Loads a model for the evaluation that `config` has (`Evaluation.apply_to`). It is valid until the next call.
+
+    task: grades the responses. prompts: the lengths of the problems' prompts in tokens.
+    """
+    rules = EpisodeRules(replace(config, task=model_rules.settings), model_rules.task, model.full_model, max(prompts))
+    backend = samplers.load_policy(model, _size_config_for_evaluation(config, len(prompts)), max(prompts))
+    state = TrainerState.at_end(config)
+    grade = partial(grade_rollouts, task, config=config.task, state=state, tokenizer=rules.tokenizer)
+    batched_prompts = prompts if isinstance(backend, TransformersSampler) else None
+    return LoadedModel(EpisodeSampler(backend, rules), config, grade, prompt_lengths=batched_prompts)
+
+
+def _size_config_for_evaluation(config: TrialConfig, problems: int) -> TrialConfig:
     """`config` for a trial that holds no more tokens at once than this evaluation: no steps, and one chunk for vLLM.
 
     vLLM's sleep mode is off, because nothing is trained. After sleeping, it would keep memory that a second model
     needs.
     """
-    evaluation = replace(config.evaluation, problems=min(problems, MIN_PROBLEMS_PER_CALL), k=k)
+    evaluation = replace(
+        config.evaluation, problems=min(problems, MIN_PROBLEMS_PER_CALL), k=config.evaluation.final_k or 1
+    )
     return replace(config, rollout=replace(config.rollout, prompts_per_step=1, n=1, sleep=False), evaluation=evaluation)
 
 
-def _split_into_chunks(prompts: Sequence[int], k: int, config: TrialConfig, by_batch: bool) -> Iterator[list[int]]:
+def _split_into_chunks(count: int, prompts: Sequence[int] | None, k: int, config: TrialConfig) -> Iterator[list[int]]:
     """The row numbers of problems that are sampled together."""
-    if not by_batch:
-        rows = list(range(len(prompts)))
+    if prompts is None:
+        rows = list(range(count))
         size = problems_per_sampler_call(config, k)
         for start in range(0, len(rows), size):
             yield rows[start : start + size]

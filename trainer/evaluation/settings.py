@@ -42,7 +42,7 @@ def build_evaluation_config(
     config = compose(overrides) if trial is None else apply_overrides(trial.config(), overrides)
     if trial is not None:
         check_recorded_code_allowed(config.task, overrides, allowed_code)
-        config = _replace_unusable_vllm(config, overrides)
+        config = replace_unusable_vllm(config, overrides)
     if is_math_task(config.task) or (data and config.task.name == "data"):
         config = replace(config, task=keep_only_heldout_sets(config.task, data))
     validate_config(config)
@@ -52,7 +52,7 @@ def build_evaluation_config(
     return config
 
 
-def _replace_unusable_vllm(config: TrialConfig, overrides: Sequence[str]) -> TrialConfig:
+def replace_unusable_vllm(config: TrialConfig, overrides: Sequence[str]) -> TrialConfig:
     """Without a GPU, the built-in sampler evaluates a trial that has used vLLM, unless `overrides` name a sampler."""
     names_sampler = not {"rollout", "rollout.backend"}.isdisjoint(map(override_key, overrides))
     if config.rollout.backend is not GeneratorBackend.vllm or can_use_vllm(config) or names_sampler:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import heapq
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from minrl.config import RolloutConfig, TrialConfig, every_rank_samples
 from minrl.config.choices import GeneratorBackend
+from minrl.config.sampling import longest_response_limit
 from minrl.core.errors import ConfigError
 from minrl.core.rollout import Continuation, Problem
 from minrl.trainer.models.prompts import (
@@ -44,6 +45,10 @@ class LengthLimits:
     bound: str
     response: int
     positions: int | None
+
+    def raised_to(self, response: int | None) -> LengthLimits:
+        """The limits for an evaluation whose responses may have so many tokens, if that is more than in training."""
+        return replace(self, response=max(self.response, response or 0))
 
     def response_limit(self, prompt_tokens: int) -> int:
         """The most tokens of a response. A long held-out prompt gets the positions that remain."""
@@ -98,16 +103,17 @@ def peak_tokens_in_flight(config: TrialConfig, prompt_tokens: int) -> int:
     ``generate`` always samples all n responses to a problem together, and the other samplers at least one response.
     """
     rollout, evaluation = config.rollout, config.evaluation
-    length = prompt_tokens + rollout.max_response_length
     can_split_groups = rollout.backend is not GeneratorBackend.transformers
     ranks = config.engine.ranks if every_rank_samples(config) else 1
 
-    def tokens_in_flight(problems: int, n: int) -> int:
+    def tokens_in_flight(problems: int, n: int, response_tokens: int) -> int:
+        length = prompt_tokens + response_tokens
         bound = max(rollout.max_tokens_in_flight, length if can_split_groups else n * length)
         return min(bound, math.ceil(problems / ranks) * n * length)
 
     return max(
-        tokens_in_flight(rollout.prompts_per_step, rollout.n), tokens_in_flight(evaluation.problems, evaluation.k)
+        tokens_in_flight(rollout.prompts_per_step, rollout.n, rollout.max_response_length),
+        tokens_in_flight(evaluation.problems, evaluation.k, longest_response_limit(config)),
     )
 
 

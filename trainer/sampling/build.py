@@ -63,6 +63,7 @@ def build_sampler(
                 shared,
                 adapter_rank,
                 config.engine.ranks,
+                config.evaluation.max_response_length,
             )
 
 

@@ -32,7 +32,7 @@ class EpisodeSampler:
     """A `TrainingSampler` whose responses are whole episodes. Plain single-turn problems go to `sampler` unchanged.
 
     Attributes:
-        limit: A lower limit than `rollout.max_response_length`, for evaluations.
+        limit: Replaces `rollout.max_response_length`, for evaluations.
         max_turns: Replaces `task.max_turns`, for evaluations.
     """
 
@@ -74,7 +74,7 @@ class EpisodeSampler:
         self.sampler.close()
 
     def _make_group(self, problem: Problem, prompt: Sequence[int], n: int, seed: int) -> list[EpisodeContext]:
-        limit = self.rules.length_limits.response_limit(len(prompt))
+        limit = self.rules.length_limits.raised_to(self.limit).response_limit(len(prompt))
         limit = min(limit, self.limit or limit)
         return [EpisodeContext(self.rules, problem, prompt, limit, seed, index, self.max_turns) for index in range(n)]
 

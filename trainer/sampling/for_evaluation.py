@@ -29,7 +29,7 @@ class _NoLogprobsSampler:
         return [[replace(rollout, logprobs=None, entropies=None) for rollout in group] for group in sampled]
 
 
-class _FewLogprobsSampler:
+class _SamplerWithOptions:
     def __init__(self, sampler: TrainingSampler, sampling: SamplingOptions) -> None:
         self._inner = sampler
         self._sampling = sampling
@@ -76,6 +76,8 @@ def make_evaluation_sampler(
     """
     sampling = eval_sampling_options(config)
     limit = config.evaluation.max_response_length
+    if limit is not None and limit > config.rollout.max_response_length:
+        sampling = replace(sampling, max_tokens=limit)
     if isinstance(training_sampler, EpisodeSampler):
         # An episode cannot be shortened afterwards, because its state has moved on.
         training_sampler = replace(training_sampler, limit=limit, max_turns=config.evaluation.max_turns)
@@ -84,7 +86,9 @@ def make_evaluation_sampler(
         sampler = _NoLogprobsSampler(training_sampler, replace(sampling, logprobs_of=frozenset()))
     elif config.rollout.backend is GeneratorBackend.vllm:
         ids = frozenset(problem.id for problem in scored)
-        sampler = _FewLogprobsSampler(training_sampler, replace(sampling, logprobs_of=ids))
+        sampler = _SamplerWithOptions(training_sampler, replace(sampling, logprobs_of=ids))
+    elif sampling.max_tokens is not None:
+        sampler = _SamplerWithOptions(training_sampler, sampling)
     if limit is None or limit >= config.rollout.max_response_length:
         return sampler
     if tokenizer is None:

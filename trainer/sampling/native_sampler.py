@@ -60,7 +60,8 @@ class NativeSampler:
             return []
         prompts = [tuple(ids) for ids in encode_prompts_within_limit(self._tokenizer, self._length_limits, problems)]
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
-        limits = list(map(self._length_limits.max_new_tokens, problems, prompts, strict=True))
+        length_limits = self._length_limits.raised_to(sampling.max_tokens if sampling else None)
+        limits = list(map(length_limits.max_new_tokens, problems, prompts, strict=True))
         max_length = max(len(prompt) + limit for prompt, limit in zip(prompts, limits, strict=True))
         eos_ids = self._eos_ids if sampling is None or sampling.stops else ()
         network = NativeDecoder(self._policy, self._dtype, max_length)
@@ -70,7 +71,7 @@ class NativeSampler:
             eos_ids,
             max_responses,
             max_length,
-            self._config.max_response_length,
+            length_limits.response,
             self._policy.device,
             entropies=self._matches_engine and sampling is None,
             sampling=sampling or SamplingOptions(self._config.temperature),

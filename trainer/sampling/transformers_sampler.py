@@ -59,8 +59,9 @@ class TransformersSampler:
         prompts = [tuple(ids) for ids in encode_prompts_within_limit(self._tokenizer, self._length_limits, problems)]
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
         sampled: dict[int, list[Rollout]] = {}
-        limits = list(map(self._length_limits.max_new_tokens, problems, prompts, strict=True))
-        for chunk_index, rows in enumerate(self._split_into_batches(prompts, limits, n)):
+        length_limits = self._length_limits.raised_to(options.max_tokens)
+        limits = list(map(length_limits.max_new_tokens, problems, prompts, strict=True))
+        for chunk_index, rows in enumerate(self._split_into_batches(prompts, limits, length_limits.response, n)):
             settings.max_new_tokens = limits[rows[0]]
             if not options.stops:
                 settings.min_new_tokens = settings.max_new_tokens
@@ -80,10 +81,10 @@ class TransformersSampler:
         """There is nothing to release."""
 
     def _split_into_batches(
-        self, prompts: Sequence[tuple[int, ...]], limits: Sequence[int], n: int
+        self, prompts: Sequence[tuple[int, ...]], limits: Sequence[int], longest: int, n: int
     ) -> Iterator[list[int]]:
         """The rows that are sampled together. They have the same limit on the length of responses."""
-        token_counts = [n * (len(prompt) + self._config.max_response_length) for prompt in prompts]
+        token_counts = [n * (len(prompt) + longest) for prompt in prompts]
         for rows in pack_by_token_budget(token_counts, self._config.max_tokens_in_flight):
             by_limit: dict[int, list[int]] = {}
             for row in sorted(rows):

@@ -84,6 +84,7 @@ class VllmSampler:
         shared: bool = False,
         adapter_rank: int = 0,
         ranks: int = 1,
+        longest_response: int | None = None,
     ) -> None:
         self._tokenizer = tokenizer
         self._config = config
@@ -99,7 +100,8 @@ class VllmSampler:
         self._checks_weights = hf_config.model_type in CHECKED_MODEL_TYPES
         self._eos_ids = get_eos_token_ids(read_generation_config(base, hf_config), hf_config, tokenizer)
         self._length_limits = compute_length_limits(config, get_context_length(hf_config), str(base), prompt_tokens)
-        length = self._length_limits.tokens + self._length_limits.response_limit(self._length_limits.tokens)
+        largest = self._length_limits.raised_to(longest_response)
+        length = largest.tokens + largest.response_limit(largest.tokens)
         check_vllm_model_config(hf_config.to_dict())
         check_vllm_architecture(hf_config.architectures or ())
         options: dict[str, Any] = {
@@ -237,7 +239,7 @@ class VllmSampler:
             temperature=options.temperature,
             top_p=options.top_p,
             top_k=0,
-            max_tokens=self._length_limits.max_new_tokens(problem, prompt),
+            max_tokens=self._length_limits.raised_to(options.max_tokens).max_new_tokens(problem, prompt),
             stop_token_ids=stop_tokens if options.stops else [],
             ignore_eos=not options.stops,
             seed=seed,

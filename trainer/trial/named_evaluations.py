@@ -9,17 +9,17 @@ import socket
 import time
 from collections.abc import Generator, Sequence
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 import torch
 
-from minrl.config import TrialConfig, needs_base_training
-from minrl.config.machine import check_models_available
-from minrl.config.sampling import with_greedy_evaluation
+from minrl.config import EngineConfig, TrialConfig, needs_base_training
+from minrl.config.machine import check_models_available, require_vllm_and_compilers
+from minrl.config.sampling import longest_response_limit
 from minrl.core.errors import ConfigError
-from minrl.core.rollout import Group
+from minrl.core.rollout import Problem
 from minrl.records.directory import (
     AVERAGED_POLICY_DIR,
     LifecycleState,
@@ -29,32 +29,24 @@ from minrl.records.directory import (
 from minrl.records.owner import lock_trial_dir, run_heartbeat
 from minrl.records.reevaluation import clear_named_evaluation, read_average_power
 from minrl.trainer.custom_code.frozen_code import freeze_custom_code
-from minrl.trainer.custom_code.isolation import reset_custom_modules
-from minrl.trainer.custom_code.stop_signals import confirm_custom_results
-from minrl.trainer.custom_code.task_loading import close_task, load_task
+from minrl.trainer.custom_code.isolation import reset_custom_modules, seed_global_rngs
+from minrl.trainer.custom_code.task_loading import open_task
+from minrl.trainer.custom_code.task_protocols import Task
+from minrl.trainer.data.check import check_columns
 from minrl.trainer.evaluation.base_model import BASE_MODEL_SEED, BaseModelEvaluation
-from minrl.trainer.evaluation.evaluated_model import require_saved_policy
-from minrl.trainer.evaluation.final import (
-    AveragedWeightsResult,
-    compute_greedy_metrics,
-    describe_greedy_error,
-    final_evaluation_seed,
-    save_final_evaluation,
-)
-from minrl.trainer.evaluation.named import (
-    NamedEvaluation,
-    apply_evaluation_settings,
-    list_evaluation_overrides,
-    list_task_modules,
-)
+from minrl.trainer.evaluation.evaluated_model import EvaluatedModel, require_saved_policy
+from minrl.trainer.evaluation.named import NamedEvaluation, resolve_evaluation
+from minrl.trainer.evaluation.of_trial import TrialModels, Weights, evaluate_trial_models, select_problems
 from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
-from minrl.trainer.evaluation.request import EvaluationRequest
-from minrl.trainer.evaluation.run import EvaluationPlan, plan_evaluation, run_evaluation
+from minrl.trainer.evaluation.rules import ModelRules, has_episode_rules
+from minrl.trainer.evaluation.sampling import LoadedModel, load_saved_model
+from minrl.trainer.evaluation.settings import check_fits_context_length, replace_unusable_vllm
 from minrl.trainer.evaluation.size import final_evaluation_size
 from minrl.trainer.recording.base_model import find_recorded_base_id
 from minrl.trainer.recording.content_hashes import weights_hash
-from minrl.trainer.recording.input_hashes import check_inputs_unchanged
+from minrl.trainer.recording.input_hashes import check_inputs_unchanged, find_changed_eval_inputs
 from minrl.trainer.recording.trial_ids import base_model_hash
+from minrl.trainer.rewards.reward_functions import check_reward_functions
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 
 log = logging.getLogger(__name__)
@@ -93,120 +85,70 @@ def run_named_evaluations(
             write_state(end, reason)
 
 
-def evaluate_trial(record: TrialRecord, evaluation: NamedEvaluation, step: int, bases_dir: Path) -> None:
+def evaluate_trial(record: TrialRecord, named: NamedEvaluation, step: int, bases_dir: Path) -> None:
     """Evaluates the policies that the trial has saved after `step`, as `trainer.trial.finish` would have done."""
-    config = apply_evaluation_settings(record.config(), evaluation.settings)
+    evaluation = resolve_evaluation(record.config(), named.settings)
+    evaluation = replace(evaluation, problems=replace(evaluation.problems, left_out=named.left_out))
+    config = replace_unusable_vllm(evaluation.apply_to(record.config()), evaluation.execution)
+    require_vllm_and_compilers(replace(config, engine=EngineConfig()))  # it samples without the engine
+    size = final_evaluation_size(config)
+    assert size is not None
+    size = replace(size, overrides=named.settings, fingerprint=named.fingerprint)
+    torch.set_num_threads(config.engine.threads)
     reset_custom_modules(config)
     with freeze_custom_code(config):  # an evaluation that names code has no submitted copy of it
-        check_inputs_unchanged(config, evaluation.inputs)
-        _evaluate_and_save(record, evaluation, config, step, bases_dir)
+        check_inputs_unchanged(config, named.inputs)
+        with open_task(config.task) as task, closing(PolicySamplerCache()) as samplers:
+            check_reward_functions(task, config.task)
+            problems = select_problems(evaluation, task)
+            _warn_about_task(record, config, task)
+            models = _open_saved_models(record, config, task, problems, step, bases_dir, samplers)
+            evaluate_trial_models(evaluation, models, problems, clear_named_evaluation(record, named.name), size)
 
 
-def _evaluate_and_save(
-    record: TrialRecord, evaluation: NamedEvaluation, config: TrialConfig, step: int, bases_dir: Path
-) -> None:
-    size, power = final_evaluation_size(config), read_average_power(record)
-    assert size is not None
-    torch.set_num_threads(config.engine.threads)
-    last = _plan_last_policy(record, evaluation, config, bases_dir)
-    scored = last
+def _warn_about_task(record: TrialRecord, config: TrialConfig, task: Task) -> None:
+    for warning in check_columns(config, task):
+        log.warning("warning: %s", warning)
+    if changed := find_changed_eval_inputs(record, config.task):
+        log.warning("%s changed after the trial was trained: results may differ from its own", " and ".join(changed))
+    if has_episode_rules(record) and ModelRules(task, config.task).is_plain:
+        log.warning("task %s replaces the tools and replies of the trial", config.task.name)
+
+
+def _open_saved_models(
+    record: TrialRecord,
+    config: TrialConfig,
+    task: Task,
+    problems: Sequence[Problem],
+    step: int,
+    bases_dir: Path,
+    samplers: PolicySamplerCache,
+) -> TrialModels:
+    """Raises `ConfigError` if a policy is gone, or if responses are longer than in training and do not fit."""
+    power, name, limit = read_average_power(record), str(record.path), config.rollout.max_response_length
+    last = replace(require_saved_policy(name, record, "policy"), template_kwargs=config.model.template_arguments)
+    saved = {Weights.last: last}
     if power is not None:
-        scored = replace(last, subjects=[require_saved_policy(str(record.path), record, AVERAGED_POLICY_DIR)])
-        last = replace(last, asked=replace(last.asked, k=size.last_weights_k or size.k))
-    base = _plan_base_model(record, scored, bases_dir)
-    base_metrics, greedy = None, dict[str, float]()
-    started_at = time.perf_counter()
-    with closing(PolicySamplerCache()) as samplers:
-        groups = _evaluate_model(last, samplers)
-        averaged = None if power is None else AveragedWeightsResult(_evaluate_model(scored, samplers), power)
-        if config.evaluation.greedy:
-            try:
-                greedy = _evaluate_greedy(scored, averaged.groups if averaged else groups, power is not None, samplers)
-            except ConfigError as error:
-                log.warning("%s", describe_greedy_error(error))
-        seconds = time.perf_counter() - started_at
-        if base is None:
-            log.warning("the base model is missing or has changed since training, so it is not evaluated")
-        else:
-            base_metrics = base.shared.measure_once(scored.problems, partial(_evaluate_model, base.plan, samplers))
-        if base is not None and greedy:
-            try:
-                greedy |= _evaluate_base_greedy(base, samplers)
-            except ConfigError as error:
-                log.warning("%s", describe_greedy_error(error, is_base=True))
-    size = replace(size, overrides=evaluation.settings, fingerprint=evaluation.fingerprint)
-    folder, left_out = clear_named_evaluation(record, evaluation.name), len(evaluation.left_out)
-    save_final_evaluation(folder, step, groups, size, seconds, averaged, base_metrics, greedy, config, left_out)
+        saved[Weights.averaged] = require_saved_policy(name, record, AVERAGED_POLICY_DIR)
+    rules = ModelRules(task, config.task)
+    prompts = rules.measure_prompts(last.tokenizer, problems)
+    if limit > longest_response_limit(record.config()):
+        check_fits_context_length(limit, [problem.id for problem in problems], prompts, last.positions, name)
+    longest = max(prompts) + rules.count_observation_tokens(config)
+    config = replace(config, rollout=replace(config.rollout, max_prompt_length=longest))
+    shared = None
+    if (base := _find_base_model(record, bases_dir)) is None:
+        log.warning("the base model is missing or has changed since training, so it is not evaluated")
+    else:
+        saved[Weights.base] = EvaluatedModel(name, str(base[1]), None)
+        shared = BaseModelEvaluation(config, record, bases_dir, base[0])
 
+    def load(weights: Weights) -> LoadedModel:
+        seed = BASE_MODEL_SEED if weights is Weights.base else config.seed
+        seed_global_rngs(replace(config, seed=seed), "final")  # so that earlier evaluations of the job play no part
+        return load_saved_model(saved[weights], config, task, prompts, samplers, rules)
 
-@dataclass(frozen=True)
-class _BaseModelPlan:
-    """How a trial's base model is evaluated, and where trials share the results."""
-
-    plan: EvaluationPlan
-    shared: BaseModelEvaluation
-
-
-def _plan_last_policy(
-    record: TrialRecord, evaluation: NamedEvaluation, config: TrialConfig, bases_dir: Path
-) -> EvaluationPlan:
-    assert config.evaluation.final_k is not None
-    request = EvaluationRequest(
-        model=str(record.path),
-        overrides=list_evaluation_overrides(record.config(), evaluation.settings),
-        k=config.evaluation.final_k,
-        problems=config.evaluation.final_problems,
-        seed=final_evaluation_seed(config.seed),
-        runs_dir=bases_dir.parent,
-        allowed_code=list_task_modules(config.task),
-        left_out=evaluation.left_out,
-    )
-    planned = plan_evaluation(request)
-    close_task(planned.task)  # each model gets a new one
-    for warning in planned.rules[0].warnings:
-        log.warning("%s", warning)
-    return planned
-
-
-def _plan_base_model(record: TrialRecord, planned: EvaluationPlan, bases_dir: Path) -> _BaseModelPlan | None:
-    """The `planned` evaluation for the trial's base model; None if that model is not here."""
-    base = _find_base_model(record, bases_dir)
-    if base is None:
-        return None
-    base_id, base_path = base
-    model = replace(planned.subjects[0], place=str(base_path), trial=None, base=None)
-    return _BaseModelPlan(
-        replace(planned, asked=replace(planned.asked, seed=BASE_MODEL_SEED), subjects=[model]),
-        BaseModelEvaluation(planned.config, record, bases_dir, base_id),
-    )
-
-
-def _evaluate_greedy(
-    planned: EvaluationPlan, sampled: Sequence[Group], is_averaged: bool, samplers: PolicySamplerCache
-) -> dict[str, float]:
-    """The greedy metrics of the weights that give the trial's result, whose responses are `sampled`."""
-    settings = planned.config.evaluation
-    groups = sampled if settings.temperature == 0 else _evaluate_model(_with_greedy_decoding(planned), samplers)
-    return compute_greedy_metrics(groups, is_averaged, settings.mean_of_sets)
-
-
-def _evaluate_base_greedy(base: _BaseModelPlan, samplers: PolicySamplerCache) -> dict[str, float]:
-    evaluate = partial(_evaluate_model, _with_greedy_decoding(base.plan), samplers)
-    return base.shared.measure_greedy_once(base.plan.problems, evaluate)
-
-
-def _with_greedy_decoding(planned: EvaluationPlan) -> EvaluationPlan:
-    return replace(planned, asked=replace(planned.asked, k=1), config=with_greedy_evaluation(planned.config))
-
-
-def _evaluate_model(planned: EvaluationPlan, samplers: PolicySamplerCache) -> Sequence[Group]:
-    """The graded groups of the plan's model."""
-    task = load_task(planned.config.task)  # the plan's own is closed
-    task.heldout()  # a task may grade only problems that it has made
-    plan = replace(planned, task=task, rules=[replace(planned.rules[0], task=task)])
-    groups = run_evaluation(plan, lambda subject: lambda progress: None, samplers).groups[0]
-    confirm_custom_results()
-    return groups
+    return TrialModels(config.seed, step, load, power, shared, partial(log.warning, "%s"))
 
 
 def _find_base_model(record: TrialRecord, bases_dir: Path) -> tuple[str, Path] | None:

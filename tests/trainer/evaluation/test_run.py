@@ -19,7 +19,7 @@ from minrl.trainer.evaluation.run import (
     plan_evaluation,
     run_evaluation,
 )
-from minrl.trainer.evaluation.sampling import SamplingProgress, sample_and_grade_problems
+from minrl.trainer.evaluation.sampling import SamplingProgress
 from minrl.trainer.evaluation.settings import DEFAULT_RESPONSE_LIMIT
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
@@ -264,9 +264,7 @@ def test_evaluated_responses_are_those_of_the_sampler(policies: Policies, prepar
     planned = plan_evaluation(
         EvaluationRequest(str(policies(200, 0)), data=[str(prepared("d", range(3)))], max_response_length=12)
     )
-    again = sample_and_grade_problems(
-        planned.subjects[0].place, planned.config, planned.task, planned.problems, planned.prompts[0], 4, 1, print
-    )
+    again = run(replace(planned, asked=replace(planned.asked, seed=1))).groups[0]
     assert again != run(planned).groups[0], "another seed"
     assert {len(rollout.prompt_ids) for group in again for rollout in group.rollouts} == set(planned.prompts[0])
 

@@ -46,6 +46,6 @@ def test_the_model_is_saved_although_the_final_evaluation_fails(minrl, settings,
     def fail(*arguments):
         raise MemoryError
 
-    monkeypatch.setattr("minrl.trainer.trial.finish._sample_and_grade", fail)
+    monkeypatch.setattr("minrl.trainer.trial.finish.evaluate_trial_models", fail)
     assert minrl("train", *settings).returncode == 1
     assert len(list(tmp_path.glob("runs/single/*/policy/model.safetensors"))) == 1

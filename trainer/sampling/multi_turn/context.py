@@ -86,7 +86,8 @@ class EpisodeContext:
                 f"with its first observation, the prompt of problem {episode.problem.id} has {len(prompt)} tokens, "
                 f"and {limits.bound}"
             )
-        self.max_tokens = len(prompt) + min(self.max_tokens - len(self._prompt), limits.response_limit(len(prompt)))
+        response = self.max_tokens - len(self._prompt)
+        self.max_tokens = len(prompt) + min(response, limits.raised_to(response).response_limit(len(prompt)))
         self.tokens = self._prompt = prompt
         self.turn_start = self._sampled_until = len(prompt)
 

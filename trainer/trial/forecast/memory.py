@@ -13,12 +13,13 @@ tokens does not reach.
 """
 
 import math
-from dataclasses import astuple, dataclass
+from dataclasses import astuple, dataclass, replace
 
 from minrl.config import ModelConfig, TrialConfig
 from minrl.config.accelerators import Accelerator
 from minrl.config.choices import Baseline, Dtype, EngineBackend, GeneratorBackend, Objective, Offload
 from minrl.config.evaluation import weight_averaging_power
+from minrl.config.sampling import longest_response_limit
 from minrl.config.schema import uses_vllm_sleep
 from minrl.config.trainings import find_trained_other
 from minrl.trainer.models.attention_choice import AttentionKind, choose_attention, is_flash_attn_installed
@@ -283,10 +284,9 @@ def _largest_micro_batches(
     else:
         update = largest_micro_batch(config, shape, rollout.prompts_per_step // updates, rollout.n, prompt_tokens)
     evaluated = min(evaluation.problems, evaluation.score_problems or evaluation.problems)
-    step, held_out = (
-        largest_micro_batch(config, shape, problems, n, prompt_tokens)
-        for problems, n in ((rollout.prompts_per_step, rollout.n), (evaluated, evaluation.k))
-    )
+    step = largest_micro_batch(config, shape, rollout.prompts_per_step, rollout.n, prompt_tokens)
+    as_evaluated = replace(config, rollout=replace(rollout, max_response_length=longest_response_limit(config)))
+    held_out = largest_micro_batch(as_evaluated, shape, evaluated, evaluation.k, prompt_tokens)
     scored = MicroBatchSize(*map(max, astuple(step), astuple(held_out), strict=True))
     return update, scored
 
