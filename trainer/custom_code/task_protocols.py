@@ -118,6 +118,10 @@ class TaskWithColumns(Protocol):
         """Lines on the used and unused columns, and warnings. `is_rewarded`: whether a reward function grades."""
         ...
 
+    def list_bare_problems(self, problems: Sequence[Problem]) -> list[Problem]:
+        """These problems of the task, without the template, the instruction and the system message of its settings."""
+        ...
+
 
 def has_parameter(function: Callable[..., Any], parameter: str) -> bool:
     """Whether a function has a parameter with this name."""

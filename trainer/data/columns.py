@@ -56,6 +56,7 @@ class ColumnSettings:
     question_file: str | None = field(default=None, compare=False)  # the file that `question` is from
     is_question_detected: bool = field(default=False, compare=False)  # the user has not named it
     other_fields: Sequence[str] = field(default=(), compare=False)  # the columns or templates of further settings
+    inherited: Sequence[str] = field(default=(), compare=False)  # the keys that were set for another file
 
     def __post_init__(self) -> None:
         for key, kinds in (("question", str | int), ("answer", str | int), ("choices", str | list)):

@@ -40,6 +40,7 @@ from minrl.trainer.data.columns import (
     fill_default_columns,
     find_recipe_answer_columns,
 )
+from minrl.trainer.data.inherited_columns import fit_inherited_settings
 from minrl.trainer.data.layouts import complete_column_settings
 from minrl.trainer.data.prepared import (
     EXPRESSION,
@@ -194,6 +195,7 @@ def open_row_reader(path: Path, settings: ColumnSettings, keeps_rows: bool = Fal
 
     first_rows = [row for _, row in islice(read_rows(), SCHEMA_SAMPLE_ROWS)]
     columns = expand_nested_columns(list(first_rows[0]) if table is None else table.columns, first_rows)
+    settings = fit_inherited_settings(str(path), columns, read_rows, settings, is_recipe=keeps_rows)
     settings = complete_column_settings(str(path), columns, read_rows, settings, is_recipe=keeps_rows)
     settings = fill_default_columns(settings, str(path), columns, first_rows, is_recipe=keeps_rows)
     return RowReader(str(path), columns, read_rows, settings)
@@ -252,8 +254,8 @@ def _read_rows(path: Path, given: ColumnSettings, is_exact: bool, keeps_rows: bo
             message = f"{fault}: set {settings.name(missing)} to another column, {_suggest_prepare_command(path)}"
             bad_rows.append(BadRow(f"no_{missing}", id, reference or cell, message))
     list_note = describe_list_answers(unpacked) if unpacked else ""
-    with_choices = replace(given, choices=settings.choices)
-    answers = find_recipe_answer_columns(columns, [row.cells for row in rows[:SCHEMA_SAMPLE_ROWS]], with_choices)
+    named = replace(settings, answer=settings.answer if given.answer == settings.answer else None)
+    answers = find_recipe_answer_columns(columns, [row.cells for row in rows[:SCHEMA_SAMPLE_ROWS]], named)
     return DataFile(
         path, problems, bad_rows, EXPRESSION, reader, is_exact, list_note, with_requests, keeps_rows, rows, answers
     )

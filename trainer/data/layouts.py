@@ -25,8 +25,8 @@ from minrl.trainer.data.columns import (
 )
 from minrl.trainer.data.templates import format_template_variable
 
-_STORY_COLUMN = "body"  # of word problems, whose question continues it
-_PASSAGE_COLUMNS = (_STORY_COLUMN, "passage", "context", "story", "article", "paragraph")
+STORY_COLUMN = "body"  # of word problems, whose question continues it
+_PASSAGE_COLUMNS = (STORY_COLUMN, "passage", "context", "story", "article", "paragraph")
 _CHOICE_COLUMNS = ("choices", "options", "question.choices")
 _STEM_COLUMNS = ("question.stem", "question_stem")
 _CHOICE_SERIES = re.compile(r"(?:(?:option|choice)_?)?[a-j]|(?:option|choice)_?\d")
@@ -135,6 +135,6 @@ def _is_text_column(name: str, rows: Sequence[Row]) -> bool:
 def _build_passage_template(passage_column: str, question_column: str) -> str:
     """A passage gets its own line. A story is joined as by `minrl data prepare`, with a full stop if it lacks one."""
     passage, question = map(format_template_variable, (passage_column, question_column))
-    is_story = normalize_column_name(passage_column) == _STORY_COLUMN
+    is_story = normalize_column_name(passage_column) == STORY_COLUMN
     separator = f'{{{{"" if ({passage}|trim)[-1:] in ".!?:;," else "."}}}} ' if is_story else "\n"
     return f"{{% if {passage} %}}{{{{{passage}|trim}}}}{separator}{{% endif %}}{{{{{question}|trim}}}}"

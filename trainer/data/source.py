@@ -16,6 +16,7 @@ from minrl.trainer.data.prepared import (
     read_prepared_dataset,
     require_prepared_file,
 )
+from minrl.trainer.data.templates import is_template
 
 
 @dataclass(eq=False)
@@ -48,6 +49,14 @@ class DataSource:
     @property
     def reader(self) -> RowReader | None:
         return None if self.file is None else self.file.reader
+
+    @property
+    def phrasing(self) -> str:
+        """A text that is equal for sets whose questions have the same template and choices. Empty without either."""
+        if self.reader is None:
+            return ""
+        settings = self.reader.settings
+        return (str(settings.question) if is_template(settings.question) else "") + str(settings.choices or "")
 
     @cached_property
     def cells(self) -> dict[str, Row]:

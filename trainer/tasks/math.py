@@ -12,7 +12,7 @@ data prepare` creates the datasets, and records whether their questions ask for 
 import logging
 import random
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from enum import StrEnum
 from functools import cache, cached_property
@@ -24,11 +24,12 @@ from minrl.core.files import parse_user_path
 from minrl.core.rollout import Problem, Verdict
 from minrl.core.seeds import derive_seed
 from minrl.core.values import pluralize
+from minrl.trainer.data.bare_questions import remove_template
 from minrl.trainer.data.cleaned_files import clean_file, read_uncleaned
 from minrl.trainer.data.column_detection import describe_removed_requests, parse_messages, strip_format_instruction
 from minrl.trainer.data.column_report import ColumnReport, read_column_report
 from minrl.trainer.data.columns import TRAIN_SET_NAME, ColumnSettings, RowReader, assign_column_settings
-from minrl.trainer.data.copies import COPY_RULE, CopyKind, find_closest_copies, find_split_copies
+from minrl.trainer.data.copies import COPY_RULE, Copy, CopyKind, find_closest_copies, find_split_copies
 from minrl.trainer.data.extra_columns import (
     Example,
     HeldoutGroups,
@@ -98,6 +99,7 @@ class MathTask:
         columns: Mapping[str, Mapping[str, Any]] | None = None,
         solution: str | None = None,
         group_by: str | None = None,
+        inherited: Sequence[str] = (),
     ) -> None:
         """`train` is one dataset: a folder of `minrl data prepare`, or a data file, which is cleaned like one.
 
@@ -117,6 +119,7 @@ class MathTask:
         - `columns`: other such settings for single sets, by their names
         - `solution`: the column or template of the training file with the responses for `model.sft`
         - `group_by`: a column whose values divide the benchmarks
+        - `inherited`: set by minrl in an evaluation. These settings for columns apply only as far as they fit its files
 
         Raises `ConfigError` for unusable data.
         """
@@ -129,7 +132,11 @@ class MathTask:
         self._expects = None if expects is None else _parse_enum_setting("expects", expects, Expects)
         shared = ColumnSettings(question, answer, choices, answer_format).with_question_file(question_file)
         self._solution, self._group_by = solution, group_by
-        self._open_sources(train, parse_eval_sets(eval), shared, columns)
+        self._open_sources(train, parse_eval_sets(eval), replace(shared, inherited=inherited), columns)
+        if "group_by" in inherited and all(
+            group_by not in each.columns for each in self._find_heldout_readers().values()
+        ):
+            self._group_by = None
         if time_limit_s <= 0 or processes < 1:
             raise ConfigError("time_limit_s must be above 0 and processes at least 1: 3.0 and 2 are usual")
         if not self.keeps_rows:
@@ -193,6 +200,20 @@ class MathTask:
         name, _, id = problem.id.rpartition("/")
         source = self._eval.get(name) if name else self._training_source
         return build_parsed_reward_row(problem, {} if source is None else source.cells.get(id, {}))
+
+    def list_bare_problems(self, problems: Sequence[Problem]) -> list[Problem]:
+        """See `TaskWithColumns`."""
+        ids = {problem.id for problem in problems}
+        bare: dict[str, PreparedProblem] = {}
+        for source, name in self._known:  # the sets that have been read
+            prefix = "" if name is None else f"{name}/"
+            rows = [row for row in self._rows(source) if prefix + row.id in ids]
+            bare |= {prefix + row.id: row for row in remove_template(source, rows)}
+        pairs = ((problem, bare.get(problem.id, problem)) for problem in problems)  # a subclass may add problems
+        return [
+            replace(problem, prompt=row.prompt, answer=row.answer, system=None if self._system else row.system)
+            for problem, row in pairs
+        ]
 
     def describe_columns(self, is_rewarded: bool) -> tuple[list[str], list[str]]:
         """See `TaskWithColumns`."""
@@ -500,6 +521,7 @@ class MathTask:
             return {}
         rows = self._rows_to_compare(train, None)
         copies = find_closest_copies(rows, [self._rows_to_compare(self._eval[name], name) for name in names])
+        copies += self._find_copies_in_other_templates(names, {copy.row for copy in copies})
         for (name, kind), count in Counter((names[copy.heldout_set], copy.kind) for copy in copies).items():
             if kind is CopyKind.exact and train.is_prepared:
                 raise ConfigError(
@@ -508,6 +530,15 @@ class MathTask:
                 )
             self._note_copies(name, kind, count)
         return {rows[copy.row].id: copy.kind for copy in copies}
+
+    def _find_copies_in_other_templates(self, names: Sequence[str], found: Collection[int]) -> list[Copy]:
+        """The further copies, which only show without the templates of the training set and of these benchmarks."""
+        if len({source.phrasing for source in (self._train, *(self._eval[name] for name in names))}) == 1:
+            return []
+        rows = self.list_bare_problems(self._problems(self._train, None))
+        sets = [self.list_bare_problems(self._problems(self._eval[name], name)) for name in names]
+        copies = find_closest_copies(rows, sets)
+        return [copy._replace(kind=CopyKind.wrapped) for copy in copies if copy.row not in found]
 
     def _note_copies(self, name: str, kind: CopyKind, count: int) -> None:
         self._notes.append(f"{self._train}: left out, question of {name}{kind.value}: {pluralize(count, 'row')}")

@@ -138,6 +138,39 @@ def test_a_benchmark_of_numbers_may_also_ask_for_names():
     assert verdicts == [Verdict.correct, Verdict.wrong, Verdict.correct, Verdict.wrong]
 
 
+@pytest.mark.parametrize(
+    ("layout", "training", "prompt"),
+    [
+        ("amc", {"question": "task", "answer": "gt", "choices": "opts", "group_by": "topic"}, "Q1?"),
+        ("amc", {"question": "{{passage}} {{task}}", "choices": ["yes", "no"]}, "Q1?"),
+        ("amc", {"question": "Solve: {{ task }} Now!"}, "Solve: Q1? Now!"),
+        ("amc", {"question": "Solve: {{problem}}", "answer": "gt"}, "Solve: Q1?"),
+        ("asdiv", {"question": "Solve: {{question}}"}, "Solve: Tom has 1. Why?"),
+        ("svamp", {"question": "Solve: {{question}}"}, "Solve: Tom has 1. Why?"),
+        ("arc", {"question": "Solve: {{task}}", "answer": "gt"}, f"Solve: Q1?\n{LETTERED}"),
+    ],
+)
+def test_settings_for_the_training_file_apply_as_far_as_they_fit(layout, training, prompt):
+    make_row, _, answer = LAYOUTS[layout]
+    write_rows(make_row)
+    problem = read_benchmark(**training, inherited=list(training))[1]
+    assert (problem.prompt, problem.answer) == (prompt, answer)
+
+
+def test_a_mistake_in_a_setting_of_the_benchmark_is_rejected():
+    write_rows(LAYOUTS["amc"][0])
+    with pytest.raises(ConfigError, match="did you mean 'answer'"):
+        read_benchmark(question="task", answer="anwser", inherited=["question"])
+
+
+def test_a_planned_benchmark_in_another_template_is_left_out_of_training():
+    write_rows(lambda n: {"question": f"What is {n} plus {n}?", "answer": 2 * n})
+    Path("test.jsonl").write_text(json.dumps({"question": "What is 3 plus 3?", "answer": "six"}))
+    task = MathTask(train="rows.jsonl", eval="test.jsonl", columns={"test": {"question": "Given 1+1=2 {{question}}"}})
+    task.cleans_files = False
+    assert {f"row-{n}" for n in range(1, 13)} - {problem.id for problem in task.train()} == {"row-4"}
+
+
 def test_a_column_with_another_use_stays_out_of_the_prompt():
     write_rows(lambda n: {"question": f"Q{n}?", "body": f"Solution {n}", "answer": 100 + n})
     task = MathTask(train="rows.jsonl", instruction="", solution="body")
