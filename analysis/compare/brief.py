@@ -44,6 +44,7 @@ from minrl.analysis.compare.result_table import (
     format_side,
 )
 from minrl.analysis.compare.run_usage import join_with_conjunction
+from minrl.analysis.compare.unanswered import describe_unanswered
 from minrl.analysis.measures.headlines import is_higher_better
 from minrl.analysis.measures.named_evaluations import list_evaluation_columns
 from minrl.analysis.measures.statuses import CompletionStatus
@@ -157,7 +158,8 @@ def describe_means(comparisons: Comparisons, answer: str = "") -> Brief:
         if comparisons.resolve_endpoint(endpoint) not in described
     ]
     notes = dict.fromkeys(note for column in evaluations for note in column.notes)
-    return Brief(answer, rows, [main, *side, *evaluations, *others], caveats=list(notes))
+    caveats = [*notes, *_list_unanswered(comparisons, [main, *evaluations], None)]
+    return Brief(answer, rows, [main, *side, *evaluations, *others], caveats=caveats)
 
 
 def _choose_role(endpoint: str) -> ColumnRole:
@@ -208,6 +210,7 @@ def build_brief(comparisons: Comparisons, columns: Sequence[EndpointColumn], are
         for evaluation, column in evaluations.items()
     ]
     described += [describe_compared_column(comparisons, column, _choose_role(column.endpoint)) for column in others]
+    remarks += _list_unanswered(comparisons, described, against)
     return Brief(
         describe_answer(columns),
         rows=describe_rows(comparisons.runs, comparisons.variants, main[0].ranked),
@@ -427,6 +430,11 @@ def _list_caveats(main: Sequence[EndpointColumn], stated_reason: str | None) -> 
             yield f"{join_truncated(list(rows), _MAX_NAMED)}: {note}."
     if any(map(_has_unpaired_seeds, differences)):
         yield "--unpaired also uses the runs without a partner."
+
+
+def _list_unanswered(comparisons: Comparisons, columns: Sequence[ResultColumn], against: str | None) -> list[str]:
+    results = (column for column in columns if column.role in ("main", "evaluation"))
+    return list(filter(None, (describe_unanswered(comparisons, column, against) for column in results)))
 
 
 def _explain_missing_token_test(comparisons: Comparisons, main: EndpointColumn) -> str | None:

@@ -124,7 +124,7 @@ def _describe_means(
         mean = fmean(float(part.mean()) for part in values)
         before = nan
         if len(variants) == 1 and variants[0] != UNTRAINED_VARIANT:
-            before, is_other_measurement = _read_mean_before_training(comparisons, endpoint, variants[0], values[0])
+            before, is_other_measurement = read_mean_before_training(comparisons, endpoint, variants[0], values[0])
             if is_other_measurement:
                 notes = [NO_BASE_EVALUATION]
         by_seed = [
@@ -154,7 +154,7 @@ def _average_by_seed(runs: Runs, variant: str, values: pd.Series[float]) -> list
     return list(map(fmean, by_unit.values()))
 
 
-def _read_mean_before_training(
+def read_mean_before_training(
     comparisons: Comparisons, endpoint: str, variant: str, values: pd.Series[float]
 ) -> tuple[float, bool]:
     """The mean of the base models of these runs, or NaN. Also whether it is from another evaluation than `values`."""
@@ -169,7 +169,7 @@ def _read_mean_before_training(
             rows = rows if step is None else rows[rows["step"] == step]
             return dict(zip(rows["run_id"], rows["value"], strict=True))
 
-        by_run = runs.cached((_read_mean_before_training, name, step), read_by_run)
+        by_run = runs.cached((read_mean_before_training, name, step), read_by_run)
         return fmean(by_run.get(run_id, nan) for run_id in values.index)
 
     if not key.startswith(keys.AFTER_TRAINING):

@@ -186,6 +186,7 @@ UNCLOSED_THINKING = "unclosed_thinking_frac"
 GREEDY_ACCURACY = "greedy_accuracy"
 GREEDY_SCORE = "greedy_score"
 CUT_OFF = "cut_off_frac"
+UNPARSABLE = "unparsable_frac"
 LEFT_OUT = "left_out"
 HELDOUT = {  # val/<set>/<name>
     "average_at_<k>": "Accuracy: share of correct responses among `evaluation.k` for each problem.",
@@ -208,7 +209,8 @@ FINAL = {  # final/<set>/<name>
     GREEDY_ACCURACY: "Share of problems whose greedy response is correct (`evaluation.greedy`). A trial with averaged "
     "weights logs it under `averaged/`, and not under `final/`.",
     GREEDY_SCORE: "Mean score of the greedy responses, for tasks that return scores.",
-    CUT_OFF: "Share of the sampled responses that were cut off at the length limit, for the set `all`.",
+    CUT_OFF: "Share of the sampled responses that were cut off at the length limit.",
+    UNPARSABLE: "Share of the sampled responses in which the grader found no answer.",
     PROBLEMS: "Number of problems, for the set `all`.",
     LEFT_OUT: "Questions that an added benchmark leaves out, because a trial trains on them. For the set `all`.",
 }

@@ -133,9 +133,8 @@ class MathTask:
         shared = ColumnSettings(question, answer, choices, answer_format).with_question_file(question_file)
         self._solution, self._group_by = solution, group_by
         self._open_sources(train, parse_eval_sets(eval), replace(shared, inherited=inherited), columns)
-        if "group_by" in inherited and all(
-            group_by not in each.columns for each in self._find_heldout_readers().values()
-        ):
+        readers = self._find_heldout_readers().values()
+        if "group_by" in inherited and not any(group_by in reader.columns for reader in readers):
             self._group_by = None
         if time_limit_s <= 0 or processes < 1:
             raise ConfigError("time_limit_s must be above 0 and processes at least 1: 3.0 and 2 are usual")

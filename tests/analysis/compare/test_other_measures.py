@@ -99,6 +99,30 @@ def test_cut_off_responses_have_a_column_if_they_are_many(runs, share, shown):
     assert cells["raftpp"].get("cut off") == shown
 
 
+@pytest.mark.parametrize(
+    ("metric", "shares", "expected"),
+    [
+        ("cut_off_frac", {"reinforce": 0.3, "grpo": 0.1}, "were cut off (grpo 10%, reinforce 30%)"),
+        ("unparsable_frac", {"reinforce": 0.3, "grpo": 0.1}, "had no readable answer (grpo 10%, reinforce 30%)"),
+        ("unparsable_frac", {"reinforce": 0.95, "grpo": 0.9}, "had no readable answer (grpo 90%, reinforce 95%)"),
+        ("unparsable_frac", {"reinforce": 0.11, "grpo": 0.1}, None),  # too few
+        ("unparsable_frac", {"reinforce": 0.1, "grpo": 0.3}, None),  # the better variant has more
+    ],
+)
+def test_unanswered_responses_are_reported_if_they_may_explain_a_difference(runs, metric, shares, expected):
+    pair = runs.select(["grpo", "reinforce"])
+    key = "averaged/all/average_at_4"
+    loss = read_by_seed(pair, "grpo", key).mean() - read_by_seed(pair, "reinforce", key).mean()
+    assert 0 < loss < 0.4
+
+    def set_share(rows):
+        return rows.assign(value=rows["variant"].astype(str).map(shares))
+
+    caveats = summarize(copy_metric(pair, key, f"averaged/all/{metric}", set_share)).caveats
+    lines = [line for line in caveats if line.startswith("Responses that")]
+    assert lines == ([f"Responses that {expected} may explain these results."] if expected else [])
+
+
 def test_a_control_has_a_row_but_no_place_in_the_headline(runs):
     brief = summarize(runs)
     assert CONTROL not in " ".join([brief.answer, *brief.caveats, brief.next_step])
