@@ -174,7 +174,7 @@ def test_the_front_door_imports_no_package_before_a_command_is_chosen() -> None:
 
 @pytest.mark.long
 def test_the_driver_of_a_sweep_and_analysis_need_no_torch() -> None:
-    driver = "minrl.sweeps.run minrl.sweeps.ray_tune.tuner minrl.sweeps.ray_tune.trial"
+    driver = "minrl.sweeps.run minrl.sweeps.ray_tune.runner minrl.sweeps.ray_tune.tuner minrl.sweeps.ray_tune.trial"
     assert heavy_ones(driver, allowed={"ray", "pandas", "numpy", "hydra"}) == {}
     study = "minrl.api.study minrl.cli.figures minrl.cli.claims minrl.analysis.publication.tables"
     assert heavy_ones(study, allowed={"pandas", "plotly", "numpy"}) == {}

@@ -1,4 +1,4 @@
-"""Prints the results of `minrl sweep --dry-run`. Writes nothing."""
+"""The runner of `minrl sweep --dry-run`. It writes nothing."""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -25,22 +25,22 @@ from minrl.sweeps.planning.ledger import FINISHED_STATES
 from minrl.sweeps.planning.trials import (
     PlannedTrial,
     collect_base_model_configs,
-    describe_setup,
     find_differing_settings,
 )
 from minrl.sweeps.progress.matrix import render_status_matrix
 from minrl.sweeps.progress.table import format_state_counts, print_differing_settings
+from minrl.sweeps.ray_tune.runner import RayTuneRunner
 from minrl.sweeps.running.local_limits import (
     describe_time,
     estimate_seconds,
     find_local_memory_limit,
 )
 from minrl.sweeps.running.options import RunOptions
+from minrl.sweeps.running.plan_report import PlanReport
 from minrl.sweeps.running.planned_sweep import PlannedSweep
-from minrl.sweeps.running.submission import Submission, plan_sweep
-from minrl.sweeps.running.submitting import print_plan_changes
-from minrl.sweeps.running.sweep_checks import check_sweep_data, find_machine_problems
-from minrl.sweeps.running.trial_folders import report_not_reused
+from minrl.sweeps.running.runner import Runner
+from minrl.sweeps.running.submission import Submission
+from minrl.sweeps.running.sweep_checks import find_machine_problems
 from minrl.sweeps.storage.bases import describe_base_models
 from minrl.sweeps.trainers.custom.commands import format_training_command
 from minrl.trainer.trial.forecast.estimate import TrialEstimate
@@ -48,66 +48,80 @@ from minrl.trainer.trial.machine_needs import GPU_SIZE_TOPIC
 from minrl.trainer.trial.preflight import first_problem_and_prompt, longest_prompt_tokens
 
 
-def print_sweep_plan(
-    submission: Submission, console: Console, machine: str | None = None, details: bool = False
-) -> None:
-    """Prints the plan, its time and all warnings, then the trials' states and the settings in which they differ.
+class DryRunner(RayTuneRunner):
+    """Prints the plan of `minrl sweep`, its time and all warnings, then the trials' states and how they differ.
 
     machine: another machine than this one, such as ``8xH100``. Raises `ConfigError` if it is unknown.
     details: also prints the estimates of memory and disk space, the power analysis and an example prompt.
     """
-    from minrl.sweeps.planning.power.seeds import has_enough_seeds, warn_if_too_few_seeds  # they need NumPy
 
-    target_machine = parse_machine(machine) if machine is not None else None
-    missing: list[str] = []
-    sweep, options = plan_sweep(submission, missing), submission.options
-    check_sweep_data(sweep, console)
-    trials, rows, to_run = sweep.trials, sweep.rows, sweep.to_train
-    has_custom_trainer = sweep.spec.program is not None
-    with warn_on_error("the description of the sweep"):
-        title = f"{sweep.spec.name}: {pluralize(len(rows), 'trial')}, {format_state_counts(rows)}"
-        console.print(title, style="bold")
-        print_plan_changes(sweep, options, console)
-        description = "; ".join(
-            filter(None, (describe_setup(trials), "" if has_custom_trainer else f"scale {sweep.spec.scale}"))
-        )
-        bases = describe_base_models(collect_base_model_configs(trials), sweep.bases_dir)
-        for line in filter(None, (description, bases)):
-            console.print(line, soft_wrap=True)
-    num_evaluated = sweep.num_to_evaluate
-    num_done = sum(row.state in FINISHED_STATES for row in rows)
-    num_reused = len(sweep.to_run) - len(to_run) - num_evaluated
-    done = f"{num_done} done" + (f", {num_reused} done in other sweeps" if num_reused else "")
-    evaluated = f"{num_evaluated} to evaluate, " if num_evaluated else ""
-    console.print(f"{len(to_run)} to run, {evaluated}{done}; nothing was written")
-    report_not_reused(sweep, console)
-    if target_machine is None:
-        for finding in find_machine_problems(sweep, options, longest_prompt_tokens):
-            if finding.topic != GPU_SIZE_TOPIC:  # the estimates report that
-                print_warning(f"not on this machine: {finding.text}" if finding.is_fatal else finding.text, console)
-    needs: Mapping[TrialEstimate, Sequence[str]] = {}
-    with warn_on_error("the estimate of memory and disk space"):
-        needs = _print_resource_estimates(sweep, options, missing, target_machine, details, console)
-    if to_run:
-        with warn_on_error("the power estimate"):
-            if details:
-                _print_power_analysis(sweep, options.uri, console)
-            else:
-                warn_if_too_few_seeds(sweep.spec, trials, console)
-    with warn_on_error("the table of trials"):
-        console.print(render_status_matrix(rows, console.width))
-        print_differing_settings(find_differing_settings(trials), console)
-    if details:
-        with warn_on_error("the table of estimates"):
-            print_estimates(needs, console)
-    with warn_on_error("the example of a trial"):
-        if has_custom_trainer:
-            _print_trial_command(next(iter(to_run), trials[0]), sweep.sweep_dir, console)
-        elif details:
-            _print_example_prompt(next(iter(to_run), trials[0]), console)
-    if not details:
-        with warn_on_error("the hint on --details"):
-            _print_details_hint(has_custom_trainer, bool(to_run) and has_enough_seeds(trials), console)
+    is_dry_run = True
+
+    def __init__(self, console: Console, machine: str | None = None, details: bool = False) -> None:
+        super().__init__(console)
+        self._machine = parse_machine(machine) if machine is not None else None
+        self._details = details
+
+    def accept(self, submission: Submission) -> Submission:
+        """Plans for this machine, without asking Slurm."""
+        return Runner.accept(self, submission)
+
+    def open_folder(self) -> None:
+        """Downloads nothing."""
+
+    def check_machines(self, sweep: PlannedSweep) -> None:
+        """The sweep may be meant for another machine, so `print_forecast` only warns of what this one lacks."""
+
+    def print_plan(self, sweep: PlannedSweep, report: PlanReport) -> None:
+        console, rows, to_run = self.console, sweep.rows, sweep.to_train
+        with warn_on_error("the description of the sweep"):
+            title = f"{sweep.spec.name}: {pluralize(len(rows), 'trial')}, {format_state_counts(rows)}"
+            console.print(title, style="bold")
+            scale = f"scale {sweep.spec.scale}" if sweep.spec.program is None else ""
+            description = "; ".join(filter(None, (report.description, scale)))
+            bases = describe_base_models(collect_base_model_configs(sweep.trials), sweep.bases_dir)
+            for line in filter(None, (*report.lines, description, bases)):
+                console.print(line, soft_wrap=True)
+        num_evaluated = sweep.num_to_evaluate
+        num_done = sum(row.state in FINISHED_STATES for row in rows)
+        num_reused = len(sweep.to_run) - len(to_run) - num_evaluated
+        done = f"{num_done} done" + (f", {num_reused} done in other sweeps" if num_reused else "")
+        evaluated = f"{num_evaluated} to evaluate, " if num_evaluated else ""
+        console.print(f"{len(to_run)} to run, {evaluated}{done}; nothing was written")
+
+    def print_forecast(self, sweep: PlannedSweep) -> None:
+        from minrl.sweeps.planning.power.seeds import has_enough_seeds, warn_if_too_few_seeds  # they need NumPy
+
+        console, options, target_machine, details = self.console, self.options, self._machine, self._details
+        trials, rows, to_run = sweep.trials, sweep.rows, sweep.to_train
+        has_custom_trainer = sweep.spec.program is not None
+        if target_machine is None:
+            for finding in find_machine_problems(sweep, options, longest_prompt_tokens):
+                if finding.topic != GPU_SIZE_TOPIC:  # the estimates report that
+                    print_warning(f"not on this machine: {finding.text}" if finding.is_fatal else finding.text, console)
+        needs: Mapping[TrialEstimate, Sequence[str]] = {}
+        with warn_on_error("the estimate of memory and disk space"):
+            needs = _print_resource_estimates(sweep, options, sweep.missing, target_machine, details, console)
+        if to_run:
+            with warn_on_error("the power estimate"):
+                if details:
+                    _print_power_analysis(sweep, options.uri, console)
+                else:
+                    warn_if_too_few_seeds(sweep.spec, trials, console)
+        with warn_on_error("the table of trials"):
+            console.print(render_status_matrix(rows, console.width))
+            print_differing_settings(find_differing_settings(trials), console)
+        if details:
+            with warn_on_error("the table of estimates"):
+                print_estimates(needs, console)
+        with warn_on_error("the example of a trial"):
+            if has_custom_trainer:
+                _print_trial_command(next(iter(to_run), trials[0]), sweep.sweep_dir, console)
+            elif details:
+                _print_example_prompt(next(iter(to_run), trials[0]), console)
+        if not details:
+            with warn_on_error("the hint on --details"):
+                _print_details_hint(has_custom_trainer, bool(to_run) and has_enough_seeds(trials), console)
 
 
 def _print_details_hint(has_custom_trainer: bool, has_power_analysis: bool, console: Console) -> None:

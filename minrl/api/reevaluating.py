@@ -16,7 +16,8 @@ from minrl.sweeps.grid.overrides import format_override
 from minrl.sweeps.planning.evaluation_edits import name_evaluation
 from minrl.sweeps.planning.evaluations import has_saved_models
 from minrl.sweeps.planning.ledger import read_ledger, require_sweep
-from minrl.sweeps.run import submit_sweep
+from minrl.sweeps.ray_tune.runner import RayTuneRunner
+from minrl.sweeps.run import submit
 from minrl.sweeps.running.submission import Submission, plan_sweep
 from minrl.trainer.evaluation.named import HELDOUT_SETS, is_greedy, list_size_settings, names_heldout_sets
 
@@ -68,7 +69,7 @@ def add_evaluation(request: SweepRequest, name: str, settings: Sequence[str]) ->
         settings = [_anchor(item, cwd) for item in settings]
     submission = submission.with_choices(added_evaluations={name: tuple(settings)})
     console = open_console()
-    exit_code = submit_sweep(submission, console)
+    exit_code = submit(submission, RayTuneRunner(console))
     if not exit_code:
         compare, claims = (
             format_cli_command(f"{command} {sweep} {option} {name}", request.runs_dir)

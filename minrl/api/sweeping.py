@@ -54,10 +54,12 @@ from minrl.sweeps.planning.submitted_sweep import (
 )
 from minrl.sweeps.planning.trials import list_all_seeds, read_plan
 from minrl.sweeps.progress.conclusion import print_next_commands
+from minrl.sweeps.ray_tune.runner import RayTuneRunner
+from minrl.sweeps.run import submit
 from minrl.sweeps.running.activity import wait_for_runners
 from minrl.sweeps.running.options import RunOptions
+from minrl.sweeps.running.plan_report import list_plan_changes
 from minrl.sweeps.running.submission import Submission, plan_sweep
-from minrl.sweeps.running.submitting import list_plan_changes
 from minrl.sweeps.running.sweep_checks import check_machine
 from minrl.sweeps.slurm.roles import JobRole, choose_job_role
 from minrl.sweeps.storage.objects import ObjectStorage
@@ -267,7 +269,7 @@ def run_sweep(request: SweepRequest) -> tuple[str, int]:
 
 def submit_slurm_sweep(request: SweepRequest, sbatch_options: Sequence[str], is_dry_run: bool = False) -> Submission:
     """Records the submission, and queues the Slurm jobs that it lacks."""
-    from minrl.sweeps.slurm.submitting import check_sbatch, print_slurm_plan, submit_to_slurm  # rarely needed
+    from minrl.sweeps.slurm.runner import SlurmRunner, check_sbatch  # rarely needed
 
     unsupported = {
         "--address": (request.address, "minrl starts Ray in the job"),
@@ -281,10 +283,9 @@ def submit_slurm_sweep(request: SweepRequest, sbatch_options: Sequence[str], is_
             raise ConfigError(f"--slurm does not support {option}: {reason}")
     check_sbatch(sbatch_options, must_exist=not is_dry_run)
     submission = request.build_submission().with_options(by_slurm=True)
-    if is_dry_run:
-        print_slurm_plan(submission, sbatch_options, open_console())
-    else:
-        submit_to_slurm(_confirm_submission(request, submission), sbatch_options, open_console())
+    if not is_dry_run:
+        submission = _confirm_submission(request, submission)
+    submit(submission, SlurmRunner(sbatch_options, open_console(), is_dry_run))
     return submission
 
 
@@ -323,10 +324,8 @@ def _run_detached(request: SweepRequest, submission: Submission) -> tuple[str, i
 
 
 def _run_submission(request: SweepRequest, submission: Submission) -> tuple[str, int]:
-    from minrl.sweeps.run import follow_sweep, submit_sweep  # a dry run does not need them
-
     if submission.options.follows:
-        return submission.spec.name, follow_sweep(submission, open_console())
+        return submission.spec.name, submit(submission, RayTuneRunner(open_console()))
     if request.until_decided is not None:
         from minrl.extras.claims.deciding import submit_until_decided  # only here, because it needs pandas
 
@@ -337,7 +336,7 @@ def _run_submission(request: SweepRequest, submission: Submission) -> tuple[str,
     if request.max_seeds is not None or (request.claims is not None and request.confirm is None):
         option = "--claims" if request.max_seeds is None else "--max-seeds"
         raise ConfigError(f"{option} needs --until-decided: name the claims that are to be decided")
-    return submission.spec.name, submit_sweep(submission, open_console())
+    return submission.spec.name, submit(submission, RayTuneRunner(open_console()))
 
 
 def ignore_later_edits(submission: Submission) -> AbstractContextManager[None]:
@@ -351,8 +350,7 @@ def _write_changed_sweep_file(request: SweepRequest, submission: Submission) -> 
     original = load_spec(find_sweep_file(request.file))
     if submission.choices.selection != ALL_TRIALS and replace(submission.spec, allowed_code=()) == original:
         return submission
-    missing: list[str] = []
-    check_machine(plan_sweep(submission, missing), submission.options, missing=missing)  # a mistake must leave no file
+    check_machine(plan_sweep(submission, missing=[]), submission.options)  # a mistake must leave no file
     file = write_changed_sweep_file(original, submission.spec)
     print_note_once(f"the sweep with these changes is in {file}")
     return replace(
@@ -367,7 +365,7 @@ def _list_allowed_modules(spec: SweepSpec) -> tuple[str, ...]:
 
 def run_sweep_worker(request: SweepRequest, variants: Sequence[str] = (), seeds: str | None = None) -> int:
     """Trains free trials next to other workers, and returns the exit code. variants, seeds: those to train again."""
-    from minrl.sweeps.running.workers.worker import run_worker  # only here, because other commands do not need it
+    from minrl.sweeps.running.workers.runner import WorkerRunner  # only here, because other commands do not need it
 
     request = request.for_slurm_job()
     submission = request.build_submission()
@@ -377,7 +375,7 @@ def run_sweep_worker(request: SweepRequest, variants: Sequence[str] = (), seeds:
         submission = submission.with_choices(retrain=_select_planned_trials(submission, variants, seeds))
     request.confirm_training_again(submission)
     request.check_consent(submission)
-    return run_worker(submission, open_console())
+    return submit(submission, WorkerRunner(open_console()))
 
 
 def _select_planned_trials(submission: Submission, variants: Sequence[str], seeds: str | None) -> TrialSelection:

@@ -11,6 +11,7 @@ from minrl.extras.tuning.file import choose_tuned_file_path
 from minrl.extras.tuning.metric import check_tuning_metric
 from minrl.extras.tuning.search import DEFAULT_LR_GRID, build_initial_grid, build_tuning_sweep, tune_sweep
 from minrl.sweeps.grid.sweep_grid import Scalar
+from minrl.sweeps.run import submit
 
 
 def run_tuning(
@@ -33,9 +34,9 @@ def run_tuning(
         check_tuning_metric(metric, search.spec)
     file = choose_tuned_file_path(submission.spec)
     if is_dry_run:
-        from minrl.api.dry_run import print_sweep_plan  # only here, because a search needs no estimates
+        from minrl.api.dry_run import DryRunner  # only here, because a search needs no estimates
 
-        print_sweep_plan(search, open_console(), details=details)
+        submit(search, DryRunner(open_console(), details=details))
         return search.spec.name, file, 0
     request.confirm_training_again(search)
     request.check_consent(search)

@@ -146,9 +146,10 @@ def sweep_command(
     if rehearse:
         raise typer.Exit(0 if run_rehearsal(request).passed else 1)
     if dry_run:
-        from minrl.api.dry_run import print_sweep_plan
+        from minrl.api.dry_run import DryRunner
+        from minrl.sweeps.run import submit
 
-        print_sweep_plan(request.build_submission(), open_console(), request.machine, details)
+        submit(request.build_submission(), DryRunner(open_console(), request.machine, details))
         return
     _, exit_code = run_sweep(request)
     if exit_code:

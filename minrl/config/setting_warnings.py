@@ -10,11 +10,15 @@ from minrl.config.schema import TrialConfig
 NO_PENALTY = "with rewards of 1 and 0, Reinforce with a filter penalises no wrong response, unlike the paper's methods"
 
 
-def list_setting_warnings(config: TrialConfig) -> list[str]:
+def list_setting_warnings(config: TrialConfig, trains_here: bool = True) -> list[str]:
     """One line per warning. minrl's own settings do not apply to a custom trainer."""
     if config.program.command is not None:
         return _minimal_rl_warnings(config.program)
-    lines = [describe_slow_bfloat16(config), _sft_dtype_warning(config), _no_penalty_warning(config)]
+    lines = [
+        describe_slow_bfloat16(config) if trains_here else None,
+        _sft_dtype_warning(config),
+        _no_penalty_warning(config),
+    ]
     for name in ("instruction", "system"):
         text = config.task.params.get(name)
         if isinstance(text, str):

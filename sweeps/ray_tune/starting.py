@@ -33,14 +33,11 @@ def handle_stop(sweep: PlannedSweep, options: RunOptions, console: Console) -> I
         console.print("stopped" if options.is_job else "stopped: run the same command again to resume")
 
 
-def check_nodes_and_storage(sweep: PlannedSweep, options: RunOptions, console: Console) -> None:
-    """Raises `ConfigError` if the nodes of a Ray cluster could not run the trials, or the storage is not writable."""
+def check_nodes(sweep: PlannedSweep, options: RunOptions, console: Console) -> None:
+    """Raises `ConfigError` if the nodes of a Ray cluster could not run the trials."""
     if options.address is not None:
         with console.status("asking the cluster's nodes"):
             check_cluster(options.address, sweep.runs_dir, sweep.trials, options.storage)
-    elif options.storage is not None:
-        with options.storage.temporary_marker():
-            pass  # only checks that it is writable
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""Step 2 of a sweep: matches its trials with stored ones. The result says what is kept, and what is left to train."""
+"""Step 2 of `submit`: matches its trials with stored ones. The result says what is kept, and what is left to train."""
 
 from __future__ import annotations
 
@@ -45,6 +45,7 @@ class PlannedSweep:
     history: the sweep's folder as the trials were matched with it.
     reused, archived: the trials that are finished in another sweep or in an archive, by id.
     evaluations: the named ones. A trial without a saved model does not get them.
+    missing: the models and datasets that this machine lacks.
     """
 
     spec: SweepSpec
@@ -54,6 +55,7 @@ class PlannedSweep:
     reused: Mapping[str, Path] = field(default_factory=dict)
     archived: Mapping[str, ArchivedTrial] = field(default_factory=dict)
     evaluations: Sequence[NamedEvaluation] = ()
+    missing: Sequence[str] = ()
 
     @property
     def sweep_dir(self) -> Path:
@@ -87,6 +89,10 @@ class PlannedSweep:
     def num_to_evaluate(self) -> int:
         """How many of `to_run` are trained, and only lack a named evaluation."""
         return sum(row.is_trained and self.has_to_run(row) for row in self.rows)
+
+    @property
+    def is_finished(self) -> bool:
+        return all(row.state in FINISHED_STATES for row in self.rows)
 
     def has_to_run(self, row: TrialRow) -> bool:
         if self.choices.only_evaluates:

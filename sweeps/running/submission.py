@@ -41,7 +41,8 @@ def plan_sweep(submission: Submission, missing: list[str] | None = None) -> Plan
     has_storage = options.storage is not None
     spec = keep_planned_evaluation(spec, choices, history, has_storage)
     trials = expand_sweep(spec, choices, history, missing, has_storage)
-    return attach_evaluations(match_sweep(spec, choices, history, trials, options.is_worker), has_storage, missing)
+    sweep = attach_evaluations(match_sweep(spec, choices, history, trials, options.is_worker), has_storage, missing)
+    return replace(sweep, missing=tuple(missing or ()))
 
 
 def keep_planned_evaluation(

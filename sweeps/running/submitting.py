@@ -1,11 +1,10 @@
-"""Step 3 of a sweep: prints what a submission changes, and adds it to the sweep's history. It trains nothing."""
+"""Step 5 of `submit`: adds a submission to the sweep's history. It trains nothing."""
 
 import json
 import os
-import shlex
 import socket
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -15,29 +14,16 @@ from rich.console import Console
 
 from minrl.core.errors import ConfigError
 from minrl.core.masking import find_secrets
-from minrl.core.nonfatal import warn_on_error
 from minrl.core.private_hash import read_mask_key
-from minrl.core.terminal import escape_unprintable
-from minrl.core.values import pluralize
 from minrl.records.copy_rules import choose_copy_modes
 from minrl.records.looks import list_earlier_looks
 from minrl.records.plan import EMPTY_PLAN, Plan, get_sweep_id
 from minrl.records.repository import read_repository_state
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.records.source import get_user_name
-from minrl.sweeps.planning.code import describe_private_files, hash_uncopied_inputs
+from minrl.sweeps.planning.code import hash_uncopied_inputs
 from minrl.sweeps.planning.estimate.gpu_sharing import choose_gpu_reservations
-from minrl.sweeps.planning.evaluations import build_evaluations_entry, describe_evaluations
-from minrl.sweeps.planning.ledger import FINISHED_STATES
-from minrl.sweeps.planning.plan_changes import (
-    PlanComparison,
-    TrialChange,
-    count_changes,
-    describe_edits,
-    describe_kept_code,
-    describe_mixed_code,
-    format_changes,
-)
+from minrl.sweeps.planning.evaluations import build_evaluations_entry
 from minrl.sweeps.planning.plan_settings import build_plan_settings
 from minrl.sweeps.planning.retraining import list_retrainings
 from minrl.sweeps.planning.submissions import (
@@ -45,7 +31,6 @@ from minrl.sweeps.planning.submissions import (
     SubmittedTrial,
     hash_code,
     list_submission_files,
-    read_submissions,
     relate_folders_to_runs,
     store_code,
     write_submission,
@@ -56,92 +41,68 @@ from minrl.sweeps.planning.trials import (
     PlannedTrial,
     build_plan,
     build_plan_entries,
-    describe_setup,
     read_plan,
     sort_by_priority,
     write_plan,
 )
-from minrl.sweeps.running.locks import is_sweep_running
 from minrl.sweeps.running.options import RunOptions
-from minrl.sweeps.running.planned_sweep import PlannedSweep, describe_resumed_retraining, review_edits
-from minrl.sweeps.running.repair.leftovers import wait_for_orphaned_trials
+from minrl.sweeps.running.plan_report import PlanReport, build_plan_report, print_plan
+from minrl.sweeps.running.planned_sweep import PlannedSweep, review_edits
 from minrl.sweeps.running.submission import plan_again
 from minrl.sweeps.running.trial_folders import prepare_trial_folders
-from minrl.sweeps.storage.objects import ObjectStorage
-from minrl.sweeps.storage.shared_folder import ObjectStorageFolder, SharedFolder
+from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import record_job_command
-from minrl.sweeps.storage.sync import StorageSync
 from minrl.sweeps.storage.trial_reuse import unlink_replaced_mirrors
 from minrl.trainer.custom_code.loading import get_code_search_folder
 
 AUTHOR_VARIABLE = "MINRL_AUTHOR"  # `minrl submit` sends the result of `describe_author` to the cluster
 
 
-class PlanSummary(NamedTuple):
-    """description: of the models and tasks. changes: how many trials the submission keeps, adds and so on."""
+class Turn(NamedTuple):
+    """What a runner has found when it may record its submission.
 
-    description: str
-    changes: str
+    has_runners: other processes run the sweep, or jobs wait to do so.
+    prepares_folders: this process may copy trials into the sweep's folder. Otherwise the runners of their jobs do.
+    joins: this process only joins others that run the same plan, so it need not record that plan again.
+    """
 
-
-def open_sweep_folder(
-    sweep_dir: Path, storage: ObjectStorage | None, console: Console
-) -> tuple[SharedFolder, StorageSync | None]:
-    """Of a sweep in object storage, this machine then has a copy."""
-    if storage is None:
-        return SharedFolder(sweep_dir), None
-    shared, storage_sync = ObjectStorageFolder(sweep_dir, storage), StorageSync(storage, sweep_dir)
-    with console.status("reading the sweep from the storage"):
-        if is_sweep_running(shared):
-            shared.refresh()
-        else:
-            storage_sync.download()
-    return shared, storage_sync
-
-
-def print_plan(sweep: PlannedSweep, options: RunOptions, console: Console) -> PlanSummary:
-    num_done = sum(row.state in FINISHED_STATES for row in sweep.rows)
-    num_evaluated = sweep.num_to_evaluate
-    evaluated = f", {num_evaluated} to evaluate" if num_evaluated else ""
-    to_run = f"{len(sweep.to_run) - num_evaluated} to run{evaluated}"
-    counts = f"{pluralize(len(sweep.trials), 'trial')}, {num_done} done before, {to_run}"
-    console.print(f"{sweep.spec.name}: {counts}")
-    changes = print_plan_changes(sweep, options, console)
-    description = ""
-    with warn_on_error("the description of the sweep"):
-        description = describe_setup(sweep.trials)
-    console.print(description, soft_wrap=True)
-    return PlanSummary(description, changes)
+    has_runners: bool
+    prepares_folders: bool = True
+    joins: bool = False
 
 
 def record_submission(
-    sweep: PlannedSweep,
-    options: RunOptions,
-    summary: PlanSummary,
-    shared: SharedFolder,
-    console: Console,
-    has_runners: bool,
+    sweep: PlannedSweep, options: RunOptions, report: PlanReport, shared: SharedFolder, turn: Turn, console: Console
 ) -> tuple[PlannedSweep, SubmissionRecord]:
     """Creates the folders of trials that need no training, and publishes the submission. Needs `lock_submissions`.
 
-    has_runners: whether other processes run the sweep, or jobs wait to do so.
     Returns the sweep, too: it is planned again if another submission came first.
     """
     if read_plan(sweep.sweep_dir) != sweep.history.plan:
         console.print("another submission came first, so this one now changes the following")
         sweep = plan_again(sweep, options)
-        summary = print_plan(sweep, options, console)
-    if not has_runners and not options.by_slurm:  # jobs wait for these themselves
-        wait_for_orphaned_trials(sweep.read_rows, console)
-    record = build_submission_record(sweep, options, summary, console)
-    if has_runners:
+        report = build_plan_report(sweep, options)
+        print_plan(sweep, report, console)
+    record = build_submission_record(sweep, options, report, console)
+    last = next(iter(sweep.history.submissions), None)
+    if turn.has_runners:
         record = _keep_queued_trials(record, sweep.history.submissions[:1])
-    if not has_runners or options.storage is None:
-        prepare_trial_folders(sweep, options, console)
-    publish_submission(shared, record, sweep.trials)
+    if turn.prepares_folders:
+        prepare_trial_folders(sweep, console)
+    if last is not None and turn.joins and _has_same_plan(record, last):
+        record = replace(record, plan=last.plan)
+    elif last is not None and options.is_worker and sweep.is_finished and _has_same_plan(record, last):
+        record = last
+    else:
+        publish_submission(shared, record, sweep.trials)
     if options.job_command is not None:
         record_job_command(shared, options.job_command)
     return sweep, record
+
+
+def _has_same_plan(record: SubmissionRecord, last: SubmissionRecord) -> bool:
+    first, second = (json.dumps({**each.plan, "submitted_at": None, "submission": None}) for each in (record, last))
+    return first == second
 
 
 def _keep_queued_trials(record: SubmissionRecord, earlier: Sequence[SubmissionRecord]) -> SubmissionRecord:
@@ -154,58 +115,6 @@ def _keep_queued_trials(record: SubmissionRecord, earlier: Sequence[SubmissionRe
     return replace(record, trials=trials)
 
 
-def print_plan_changes(sweep: PlannedSweep, options: RunOptions, console: Console) -> str:
-    """Prints what the submission keeps, adds, continues, trains again and retires. Returns the counts in one line."""
-    for line in (
-        *_describe_earlier_code(sweep),
-        *describe_mixed_code(sweep.trials),
-        *describe_private_files(sweep.trials),
-        *describe_resumed_retraining(sweep),
-        *sweep.spec.edit_notes,
-        *describe_evaluations(sweep.evaluations, sweep.trials, sweep.rows),
-    ):
-        console.print(line, soft_wrap=True)
-    with warn_on_error("the list of changes"):
-        changes = list_plan_changes(sweep)
-        review = review_edits(sweep, trains_here=not options.trains_elsewhere)
-        for line in (*format_changes(changes), *describe_edits(review, sweep.trials, sweep.rows)):
-            console.print(line, soft_wrap=True)
-        return count_changes(changes, review.newly_accepted)
-    return ""
-
-
-def list_plan_changes(sweep: PlannedSweep) -> list[TrialChange]:
-    """What the submission does with each trial."""
-    sources = dict.fromkeys(sweep.archived, "an archive")
-    sources |= {trial_id: folder.parent.name for trial_id, folder in sweep.reused.items()}
-    comparison = PlanComparison(sweep.sweep_dir, sweep.spec.folder, sweep.has_to_run, sources)
-    return comparison.list_changes(sweep.trials, sweep.rows)
-
-
-def _describe_earlier_code(sweep: PlannedSweep) -> Iterator[str]:
-    resumes, confirms = sweep.choices.resumes, sweep.choices.confirms
-    if resumes is None:
-        yield from describe_kept_code(sweep.trials)
-        if confirms is not None:
-            yield from _describe_unconfirmed_inputs(sweep.runs_dir / confirms.sweep, sweep.trials)
-        return
-    file = shlex.quote(os.path.relpath(sweep.spec.source))
-    yield f"resumes submission {resumes.number}: to apply later edits, give its file {file} instead"
-
-
-def _describe_unconfirmed_inputs(confirmed_dir: Path, trials: Sequence[PlannedTrial]) -> Iterator[str]:
-    """A warning if data or private code have changed since the sweep that the trials confirm. These have no copy."""
-    changed = set()
-    for record in read_submissions(confirmed_dir, limit=1):
-        earlier = {record.entries[name]["variant"]: submitted.inputs for name, submitted in record.trials.items()}
-        for variant, trial in {trial.identity.variant: trial for trial in trials}.items():
-            hashes = hash_uncopied_inputs(trial)
-            changed |= {name for name, digest in earlier.get(variant, {}).items() if hashes.get(name, digest) != digest}
-    if changed:
-        names = escape_unprintable(", ".join(sorted(changed)))
-        yield f"warning: {names} changed after {confirmed_dir.name} was submitted: the new seeds get the new version"
-
-
 def describe_author(folder: Path) -> dict[str, Any]:
     """The user, and the state of the repository that contains `folder`."""
     if sent := os.environ.get(AUTHOR_VARIABLE):
@@ -215,12 +124,12 @@ def describe_author(folder: Path) -> dict[str, Any]:
 
 
 def build_submission_record(
-    sweep: PlannedSweep, options: RunOptions, summary: PlanSummary, console: Console
+    sweep: PlannedSweep, options: RunOptions, report: PlanReport, console: Console
 ) -> SubmissionRecord:
     """The sweep's next submission. Call this and `publish_submission` within `lock_submissions`."""
     spec, sweep_dir, trials = sweep.spec, sweep.sweep_dir, sweep.trials
     numbers = [int(file.name.partition("-")[0]) for file in list_submission_files(sweep_dir)]
-    plan = _build_submission_plan(sweep, options, summary.description)
+    plan = _build_submission_plan(sweep, options, report.description)
     plan |= {"id": _find_sweep_id(sweep_dir), "submission": f"{max(numbers, default=0) + 1:04d}-{uuid4().hex[:8]}"}
     gpus = choose_gpu_reservations(trials, options.trains_elsewhere, console)
     inputs_by_cell: dict[str, Mapping[str, str]] = {}
@@ -259,7 +168,7 @@ def build_submission_record(
         beside=None if beside is None else os.path.relpath(beside, spec.folder.resolve()),
         by_worker=options.is_worker,
         concurrency=options.concurrency or spec.concurrency,
-        changes=summary.changes,
+        changes=report.counts,
         plan=plan,
         trials=submitted,
     )

@@ -1,4 +1,4 @@
-"""Checks the machine and the data before a sweep writes anything."""
+"""Step 3 of `submit`: checks the machine and the data before a sweep writes anything."""
 
 import math
 from collections.abc import Iterator, Sequence
@@ -40,25 +40,7 @@ from minrl.trainer.trial.machine_needs import (
 from minrl.trainer.trial.preflight import data_cache_key, summarize_data
 
 
-def check_sweep(
-    sweep: PlannedSweep, options: RunOptions, missing: Sequence[str], console: Console, accelerator: str | None = None
-) -> None:
-    """Raises `ConfigError` if the sweep's data or the machine would keep a trial from running.
-
-    accelerator: the type of GPU that Slurm's jobs ask for, if any.
-    """
-    check_machine(sweep, options, console, missing)
-    if options.by_slurm and not options.is_job:
-        _check_fit_in_jobs(sweep, accelerator, console)
-    check_sweep_data(sweep, console)
-
-
-def check_machine(
-    sweep: PlannedSweep,
-    options: RunOptions,
-    console: Console | None = None,
-    missing: Sequence[str] = (),
-) -> None:
+def check_machine(sweep: PlannedSweep, options: RunOptions, console: Console | None = None) -> None:
     """Raises `ConfigError` with all problems of this machine, and all that is `missing`. Otherwise prints warnings.
 
     If workers run the sweep, another submission may come from a machine that cannot train it.
@@ -71,7 +53,7 @@ def check_machine(
             )
     trains_here = options.is_worker or not list_live_workers(SharedFolder(sweep.sweep_dir))
     findings = list(find_machine_problems(sweep, options)) if trains_here else []
-    findings += [MachineFinding("missing", f"{sweep.spec.source}: {text}") for text in missing]
+    findings += [MachineFinding("missing", f"{sweep.spec.source}: {text}") for text in sweep.missing]
     if is_quota_used_up(sweep.runs_dir):
         text = f"your quota on the disk of {sweep.runs_dir} is used up: free space, or choose another --runs-dir"
         findings.append(MachineFinding("quota", text))
@@ -97,7 +79,7 @@ def find_machine_problems(
         yield from find_disk_and_memory_problems(plan_workload(sweep, to_train, options), on_cluster)
 
 
-def _check_fit_in_jobs(sweep: PlannedSweep, accelerator: str | None, console: Console) -> None:
+def check_fit_in_jobs(sweep: PlannedSweep, accelerator: str | None, console: Console) -> None:
     """Raises `ConfigError` if a trial is far too large for the GPUs that its job will get. Warns of a narrow miss.
 
     Without an `accelerator`, their type is that in `resources.accelerator`, or else the largest one.

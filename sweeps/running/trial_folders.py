@@ -5,10 +5,7 @@ from collections import Counter
 from rich.console import Console
 
 from minrl.core.nonfatal import warn_on_error
-from minrl.core.terminal import escape_unprintable
-from minrl.sweeps.planning.estimate.needs import print_setting_warnings
 from minrl.sweeps.planning.ledger import TrialState
-from minrl.sweeps.running.options import RunOptions
 from minrl.sweeps.running.planned_sweep import PlannedSweep
 from minrl.sweeps.running.repair.leftovers import (
     describe_resumed_trials,
@@ -18,7 +15,7 @@ from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.trial_reuse import copy_from_origin, copy_reusable_trials
 
 
-def prepare_trial_folders(sweep: PlannedSweep, options: RunOptions, console: Console) -> None:
+def prepare_trial_folders(sweep: PlannedSweep, console: Console) -> None:
     """Copies the trials that are finished under another name or elsewhere."""
     earlier_rows = sweep.read_rows()
     repair_finished_trials(sweep.trials, earlier_rows, console)
@@ -28,9 +25,6 @@ def prepare_trial_folders(sweep: PlannedSweep, options: RunOptions, console: Con
     pairs = zip(sweep.trials, sweep.read_rows(), strict=True)
     due = [(trial, row) for trial, row in pairs if sweep.has_to_run(row) and row.state is not TrialState.running]
     to_run, rows = [trial for trial, _ in due], [row for _, row in due]
-    if not options.trains_elsewhere:
-        with warn_on_error("the search for warnings"):
-            print_setting_warnings(to_run, console)
     with warn_on_error("the list of resumed trials"):
         for line in describe_resumed_trials(rows):
             console.print(line, soft_wrap=True)
@@ -42,18 +36,5 @@ def prepare_trial_folders(sweep: PlannedSweep, options: RunOptions, console: Con
         from minrl.sweeps.storage.archives import restore_archived_trials
 
         reused |= restore_archived_trials(sweep.archived, to_run, sweep.sweep_dir)
-    report_not_reused(sweep, console)
     for source, number in Counter(reused.values()).items():
         console.print(f"{number} of them are done in {source}, and are taken over from there", soft_wrap=True)
-
-
-def report_not_reused(sweep: PlannedSweep, console: Console) -> None:
-    """Prints why the archives of ``--reuse`` cannot replace the trials that have to be trained."""
-    if not sweep.choices.reuse:
-        return
-    from minrl.sweeps.storage.archived_trials import explain_archive_misses  # as above
-
-    trials = [trial for trial in sweep.to_train if trial.replacement is None]
-    with warn_on_error("the explanation of what is not reused"):
-        for line in explain_archive_misses(sweep.choices.reuse, trials):
-            console.out(escape_unprintable(line), highlight=False)

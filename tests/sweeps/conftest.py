@@ -132,7 +132,7 @@ def recorded_here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Has `minrl` record a sweep's trials as done, without training anything; the runs folder."""
     monkeypatch.setattr("minrl.sweeps.ray_tune.starting._start_ray_early", lambda *_: nullcontext())
     monkeypatch.setattr("minrl.sweeps.ray_tune.tuner.run_jobs", partial(run_jobs, recorded))
-    monkeypatch.setattr("minrl.sweeps.run.BaseModelTraining", NoBases)
+    monkeypatch.setattr("minrl.sweeps.ray_tune.runner.BaseModelTraining", NoBases)
     return tmp_path / "runs"
 
 

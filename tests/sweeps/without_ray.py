@@ -49,7 +49,7 @@ def train_here(monkeypatch: pytest.MonkeyPatch) -> None:
     """Has `minrl` train a sweep's trials in this process."""
     monkeypatch.setattr("minrl.sweeps.ray_tune.starting._start_ray_early", lambda *_: nullcontext())
     monkeypatch.setattr("minrl.sweeps.ray_tune.tuner.run_jobs", partial(run_jobs, trained))
-    monkeypatch.setattr("minrl.sweeps.run.BaseModelTraining", BasesHere)
+    monkeypatch.setattr("minrl.sweeps.ray_tune.runner.BaseModelTraining", BasesHere)
     monkeypatch.setattr(
         "minrl.sweeps.running.job.redirect_output_to_log", lambda path: None
     )  # it would take what pytest prints, too

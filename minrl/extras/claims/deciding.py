@@ -36,7 +36,8 @@ from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.planning.trials import list_all_seeds, read_plan
-from minrl.sweeps.run import submit_sweep
+from minrl.sweeps.ray_tune.runner import RayTuneRunner
+from minrl.sweeps.run import submit
 from minrl.sweeps.running.submission import Submission
 from minrl.trainer.evaluation.named import list_size_settings
 
@@ -70,11 +71,13 @@ def submit_until_decided(
             continue
         added_seeds = islice(count(max(spec.seeds) + 1), num_seeds - len(spec.seeds))
         look = submission.with_choices(added_seeds=tuple(added_seeds), looks=seed_counts)
-        exit_code = submit_sweep(look, console)
+        exit_code = submit(look, RayTuneRunner(console))
         if can_choose and not exit_code:
             can_choose = False
             if settings := _choose_evaluation(*_test_claims(submission, claims, catalogue), console):
-                exit_code = submit_sweep(look.with_choices(added_evaluations={DECIDING_EVALUATION: settings}), console)
+                exit_code = submit(
+                    look.with_choices(added_evaluations={DECIDING_EVALUATION: settings}), RayTuneRunner(console)
+                )
         if exit_code:
             return exit_code
         source, verdicts = _test_claims(submission, claims, catalogue)

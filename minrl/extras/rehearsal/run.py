@@ -65,7 +65,8 @@ def rehearse_sweep(submission: Submission, console: Console) -> Rehearsal:
     trials = sweep.trials
     groups = group_variants_by_code_path(trials)
     configs = [next(iter(group.values())) for group in groups]
-    check_machine(replace(sweep, trials=[trial for trial in trials if not lacks_gpus(trial.config)]), options, console)
+    fitting = [trial for trial in trials if not lacks_gpus(trial.config)]
+    check_machine(replace(sweep, trials=fitting, missing=()), options, console)
     for config in configs:
         check_task(config)
     console.print(

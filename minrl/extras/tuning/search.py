@@ -40,7 +40,8 @@ from minrl.sweeps.grid.sweep_grid import Scalar
 from minrl.sweeps.grid.values import TuningRecord
 from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
 from minrl.sweeps.planning.trials import expand_to_trials, format_override, read_plan
-from minrl.sweeps.run import submit_sweep
+from minrl.sweeps.ray_tune.runner import RayTuneRunner
+from minrl.sweeps.run import submit
 from minrl.sweeps.running.submission import Submission
 from minrl.sweeps.trainers.custom.file_keys import format_command_setting
 
@@ -116,7 +117,7 @@ def tune_sweep(
         if chosen:
             later = ", ".join(variant for variant in tuning.spec.variants if variant not in chosen)
             console.print(f"\ntuning {later}, with trunks and teachers at their best values", soft_wrap=True)
-        exit_code = submit_sweep(tuning, console)
+        exit_code = submit(tuning, RayTuneRunner(console))
         if exit_code or any(row.state not in FINISHED_STATES for row in read_ledger(tuning.sweep_dir)):
             return exit_code
         runs = open_source(tuning.spec.name, submission.runs_dir, submission.options.uri, ALL_KEYS)

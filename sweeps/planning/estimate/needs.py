@@ -55,7 +55,6 @@ def print_memory_needs(
         print_warning(warning, console)
     for text in missing:
         print_warning(f"not on this machine: {text}", console)
-    print_setting_warnings(trials, console)
     if unknown:
         return {}
     if needs and shows_peak:
@@ -138,11 +137,11 @@ def describe_trained_rewards(trials: Sequence[PlannedTrial]) -> list[str]:
     return ["the variants train on:", *(f"  {', '.join(names)}: {text}" for text, names in variants.items())]
 
 
-def print_setting_warnings(trials: Sequence[PlannedTrial], console: Console) -> None:
+def print_setting_warnings(trials: Sequence[PlannedTrial], console: Console, trains_here: bool = True) -> None:
     """Prints warnings about the trials' settings, each once, after what the variants train on."""
     for line in describe_trained_rewards(trials):
         console.print(line, markup=False, highlight=False, soft_wrap=True)
-    for line in dict.fromkeys(line for trial in trials for line in list_setting_warnings(trial.config)):
+    for line in dict.fromkeys(line for trial in trials for line in list_setting_warnings(trial.config, trains_here)):
         print_warning(line, console)
 
 

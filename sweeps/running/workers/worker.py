@@ -3,59 +3,31 @@
 They have only the sweep's folder in common, on a shared disk or in object storage.
 """
 
-import json
-import os
-import socket
 import time
 from collections.abc import Iterable, Mapping
-from contextlib import ExitStack, suppress
-from dataclasses import replace
 from functools import partial
-from pathlib import Path
 
 from rich.console import Console
 
-from minrl.core.errors import DamagedError, MachineError
-from minrl.core.nonfatal import open_display, warn_on_error
-from minrl.core.values import pluralize
-from minrl.records.directory import EVALUATING_DIR, LifecycleState, TrialRecord, TrialStatus
-from minrl.records.origin_differences import read_open_edits, read_stale_caches
-from minrl.records.plan import EMPTY_PLAN, Plan
-from minrl.records.repair import read_status_despite_loss
+from minrl.core.errors import MachineError
+from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
-from minrl.sweeps.planning.plan_changes import describe_edits
-from minrl.sweeps.planning.submissions import SubmissionRecord
 from minrl.sweeps.planning.trials import (
     PlannedTrial,
-    build_plan_entries,
     collect_base_model_configs,
-    describe_setup,
-    read_plan,
 )
-from minrl.sweeps.progress.logs import SWEEP_LOG, save_output
 from minrl.sweeps.progress.notifications import notify_of_failure
 from minrl.sweeps.progress.views import NonfatalView, SweepProgress, open_nonfatal_view
 from minrl.sweeps.running.central_mirror import lock_sqlite_store, mirror_trials_to_mlflow
-from minrl.sweeps.running.ending import finish_sweep
-from minrl.sweeps.running.following import end_needless_job
-from minrl.sweeps.running.locks import is_sweep_running, lock_submissions, lock_sweep_shared, wait_for_sweep_lock
-from minrl.sweeps.running.mlflow_run import finish_mlflow_sweep_run, send_ended_trials
-from minrl.sweeps.running.options import RunOptions
-from minrl.sweeps.running.planned_sweep import PlannedSweep, describe_resumed_retraining, review_edits
+from minrl.sweeps.running.mlflow_run import send_ended_trials
 from minrl.sweeps.running.queue import JobQueue
-from minrl.sweeps.running.repair.leftovers import clean_up_after_trials, repair_finished_trials
-from minrl.sweeps.running.submission import Submission, plan_sweep
-from minrl.sweeps.running.submitting import PlanSummary, build_submission_record, print_plan_changes, publish_submission
-from minrl.sweeps.running.sweep_checks import check_machine, check_sweep_data
-from minrl.sweeps.running.tracking import check_mlflow_store, open_tracking
+from minrl.sweeps.running.workers.dead_trials import record_process_death, record_trial_failure
 from minrl.sweeps.running.workers.leases import LeaseManager, TrialAvailability, TrialLease
 from minrl.sweeps.running.workers.process import TrialProcess, TrialProcessResult
 from minrl.sweeps.storage.bases import BaseModelError, BaseModelTraining
 from minrl.sweeps.storage.presence import WorkerPresence, list_live_workers
-from minrl.sweeps.storage.shared_folder import ObjectStorageFolder, SharedFolder
-from minrl.sweeps.storage.slurm_jobs import find_submitting_attempt, read_stop_time, record_job_command
-from minrl.sweeps.storage.stopping import StopRequest, add_stop_line
-from minrl.sweeps.storage.trial import STOP_OBJECT, has_base_model, upload_base_model
+from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.trial import has_base_model, upload_base_model
 from minrl.sweeps.storage.trial_reuse import copy_reusable_trials
 from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY
 
@@ -65,149 +37,6 @@ STOPPING_MESSAGE = "stopping: the trial finishes its step and writes a checkpoin
 DISCONNECTED_MESSAGE = "stopped, because the storage does not answer: other workers may take the trial soon"
 SET_ASIDE_MESSAGE = "this worker is set aside, so it takes no further trial"
 EVICTED_MESSAGE = "other workers have taken this worker's trial, because it was silent for minutes: start it again"
-
-
-def run_worker(submission: Submission, console: Console) -> int:
-    """Trains free trials until none is left. Returns the exit code, as `sweeps.run.submit_sweep`.
-
-    It first submits the sweep, unless it only `follows` it.
-    """
-    submission = submission.with_options(is_worker=True)
-    spec, options = submission.spec, submission.options
-    missing: list[str] = []
-    sweep = plan_sweep(submission, missing)
-    shared = _open_shared_folder(sweep, options)
-    if options.storage is not None:
-        missing.clear()
-        sweep = plan_sweep(submission, missing)  # includes seeds that were added elsewhere
-    if options.follows and end_needless_job(shared, console):
-        return 0
-    if not options.follows and _has_ended(sweep, console):
-        _finish_what_is_left(sweep, options, shared, console)
-        return 0
-    check_machine(sweep, replace(options, concurrency=1), console, missing)  # one trial at a time
-    if not options.follows:
-        check_sweep_data(sweep, console)
-    with ExitStack() as stack:
-        if options.follows:
-            wait_for_sweep_lock(partial(lock_sweep_shared, shared.path), shared, stack, console)
-        else:
-            stack.enter_context(lock_sweep_shared(shared.path))
-        stack.enter_context(shared.keep_refreshed())
-        log = stack.enter_context(open_display(SWEEP_LOG, partial(save_output, shared, console)))
-        check_mlflow_store(options, console)
-        record = sweep.choices.resumes if options.follows else _submit_for_workers(sweep, options, shared, console)
-        assert record is not None
-        options, tracking = open_tracking(options, shared.path, record.plan, console)
-        stop = None
-        try:
-            with WorkerPresence(shared) as presence:
-                stop = StopRequest(presence.folder, spec.budget_s, spec.grace_s, command_exit_code=0)
-                with stop.fresh_stop_file():
-                    if read_stop_time(shared) is not None:  # it came before this worker had a stop file
-                        add_stop_line(stop.file)
-                    queue = JobQueue(sweep, options, record, shared, tracking, stop, console, presence.name)
-                    worker = SweepWorker(queue, shared, presence, console)
-                    stop.install()
-                    try:
-                        worker.run(log.console if log else None)
-                    except KeyboardInterrupt:
-                        if stop.exit_code is None:
-                            raise
-                        if stop.grace_over:
-                            console.print(f"the step has not ended within the {spec.grace_s:g} s of grace")
-            return _finish_sweep_if_last(worker.failed, queue, shared, console)
-        except KeyboardInterrupt:  # a signal after the last trial
-            if stop is None or stop.exit_code is None:
-                raise
-            return stop.exit_code
-
-
-def _has_ended(sweep: PlannedSweep, console: Console) -> bool:
-    """Whether the sweep has exactly these trials, and all are finished. Prints that, and what was edited since."""
-    trials, rows = sweep.trials, sweep.rows
-    plan = read_plan(sweep.sweep_dir) or EMPTY_PLAN
-    is_planned = build_plan_entries(trials) == plan.get("trials")
-    if not is_planned or any(trial.origin for trial in trials) or any(row.state not in FINISHED_STATES for row in rows):
-        return False
-    review = review_edits(sweep, trains_here=True)
-    has_other_edits = (review.open, review.caches) != (read_open_edits(plan), read_stale_caches(plan))
-    if review.newly_accepted or (sweep.choices.resumes is None and has_other_edits):
-        return False
-    for line in (*describe_resumed_retraining(sweep), *describe_edits(review, trials, rows)):
-        console.print(line, soft_wrap=True)
-    console.print(f"{sweep.spec.name}: all {len(trials)} trials have ended, so nothing is left to train")
-    return True
-
-
-def _finish_what_is_left(sweep: PlannedSweep, options: RunOptions, shared: SharedFolder, console: Console) -> None:
-    """Does what the last worker has not done if it was killed after the last trial. Nothing is stored twice."""
-    plan = read_plan(shared.path)
-    if plan is None or is_sweep_running(shared):
-        return
-    repair_finished_trials(sweep.trials, sweep.read_rows(), console)
-    rows = sweep.read_rows()
-    clean_up_after_trials(shared.path, rows, time.time(), console)
-    check_mlflow_store(options, console)
-    options, tracking = open_tracking(options, shared.path, plan, console)
-    with lock_sqlite_store(options.uri):
-        send_ended_trials(rows, tracking)
-        finish_mlflow_sweep_run(rows, plan, tracking, options.write_pages)
-
-
-def _finish_sweep_if_last(failed: bool, queue: JobQueue, shared: SharedFolder, console: Console) -> int:
-    """Concludes the sweep if this worker is the last. Returns the exit code."""
-    shared.refresh()
-    rows = queue.read_rows()
-    if num_others := len(list_live_workers(shared)):
-        num_left = sum(row.state not in FINISHED_STATES for row in rows)
-        others_text = "another" if num_others == 1 else f"{num_others} others"
-        left_text = f"{num_left} of {len(rows)} trials are" if num_left else "the summary is"
-        console.print(f"this worker ends: {left_text} left to {others_text}")
-        return queue.stop.exit_code or int(failed)
-    with lock_sqlite_store(queue.options.uri):
-        queue.send_plan_to_mlflow()  # a retired trial may have got its run only after its retirement
-        return finish_sweep(queue, rows, console)
-
-
-def _open_shared_folder(sweep: PlannedSweep, options: RunOptions) -> SharedFolder:
-    """The sweep's folder. Of a sweep in object storage, this machine then has the records of all trials."""
-    if options.storage is None:
-        return SharedFolder(sweep.sweep_dir)
-    options.storage.require_conditional_writes()
-    options.storage.remove(f"{sweep.spec.name}/{STOP_OBJECT}")  # has stopped an earlier `minrl sweep`
-    shared = ObjectStorageFolder(sweep.sweep_dir, options.storage)
-    shared.download_records()
-    return shared
-
-
-def _submit_for_workers(
-    sweep: PlannedSweep, options: RunOptions, shared: SharedFolder, console: Console
-) -> SubmissionRecord:
-    """Records a submission, unless other workers run the same plan, or another job of this `sbatch` was faster."""
-    description = ""
-    with warn_on_error("the description of the sweep"):
-        description = describe_setup(sweep.trials)
-    console.print(f"{sweep.spec.name}: {pluralize(len(sweep.trials), 'trial')}")
-    summary = PlanSummary(description, print_plan_changes(sweep, options, console))
-    command = options.job_command
-    with lock_submissions(shared.path):
-        repair_finished_trials(sweep.trials, sweep.read_rows(), console)
-        record = build_submission_record(sweep, options, summary, console)
-        stored_plan = read_plan(shared.path) or EMPTY_PLAN
-        is_same = _serialize_without_time(stored_plan) == _serialize_without_time(record.plan)
-        has_others = list_live_workers(shared) or (command and find_submitting_attempt(shared, command))
-        if is_same and has_others and read_stop_time(shared) is None:
-            record = replace(record, plan=stored_plan)
-        else:
-            publish_submission(shared, record, sweep.trials)
-        if command is not None:
-            record_job_command(shared, command)
-    return record
-
-
-def _serialize_without_time(plan: Plan) -> str:
-    return json.dumps({**plan, "submitted_at": None, "submission": None})
 
 
 class SweepWorker:
@@ -489,37 +318,3 @@ class SweepWorker:
                     view.refresh("waiting for the base model, which another worker trains")
                     time.sleep(RETRY_INTERVAL_S)
         return True
-
-
-# --- records ----------------------------------------------------------------------------------------------------------
-# Writes states of trials that their own processes could not write, because they died.
-
-
-def record_process_death(trial: Path) -> None:
-    """Turns a trial whose process died while it ran into an interrupted one, which this process may resume.
-
-    Otherwise a trial from another machine would count as running for some minutes more, or for hours if the clocks of
-    the two machines differ.
-    """
-    record = TrialRecord(trial)
-    with suppress(DamagedError, FileNotFoundError):  # the trial repairs its files when it starts
-        job = record.job_record()
-        status = job.status()
-        if status is not None and status.state is LifecycleState.running:
-            environment = record.environment()
-            record.write_environment({**environment, "died": environment.get("died", 0) + 1})
-            job.write_status(replace(status, state=LifecycleState.interrupted))
-
-
-def record_trial_failure(trial: Path, steps: int, reason: str) -> None:
-    """Writes that a trial has failed, unless its process has already done so with a reason."""
-    record = TrialRecord(trial)
-    status = read_status_despite_loss(record)
-    if status is not None and status.state.final:
-        record = TrialRecord(trial / EVALUATING_DIR)
-        status = read_status_despite_loss(record)
-    if status is not None and status.state is LifecycleState.failed:
-        return
-    now = time.time()
-    blank = TrialStatus(LifecycleState.failed, 0, steps, now, now, os.getpid(), socket.gethostname())
-    record.write_status(replace(status or blank, state=LifecycleState.failed, updated_at=now, reason=reason))

@@ -12,8 +12,9 @@ from minrl.extras.claims.confirming import plan_confirmation_sweep, read_spec_fr
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.trials import write_plan
+from minrl.sweeps.running.plan_report import PlanReport
 from minrl.sweeps.running.submission import Submission, plan_sweep
-from minrl.sweeps.running.submitting import PlanSummary, build_submission_record
+from minrl.sweeps.running.submitting import build_submission_record
 
 CLAIMS = """
 relevant:
@@ -45,9 +46,7 @@ def test_seeds_whose_results_may_be_known_are_rejected(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"seed 8-9 may be known.* --add-seeds 10-13"):
         confirming(tmp_path, range(8, 12))
     first = confirming(tmp_path, range(10, 13))
-    write_plan(
-        first.sweep_dir, build_submission_record(plan_sweep(first), first.options, PlanSummary("", ""), Console()).plan
-    )
+    write_plan(first.sweep_dir, build_submission_record(plan_sweep(first), first.options, PlanReport(), Console()).plan)
     assert confirming(tmp_path, range(10, 13)) == first  # it resumes
     for seeds, claims in ((range(10, 13), "3"), (range(10, 15), "3,6")):
         with pytest.raises(ConfigError, match=r"seed 10-12 may be known.* --add-seeds 13-"):

@@ -57,7 +57,7 @@ class Study:
         monkeypatch.setattr("sys.path", [path for path in sys.path if os.path.realpath(path) != specs])
         monkeypatch.setattr("sys.dont_write_bytecode", True)
         monkeypatch.setattr("minrl.sweeps.ray_tune.starting._start_ray_early", lambda *_: nullcontext())
-        monkeypatch.setattr("minrl.sweeps.run.BaseModelTraining", NoBases)
+        monkeypatch.setattr("minrl.sweeps.ray_tune.runner.BaseModelTraining", NoBases)
         monkeypatch.setattr("minrl.sweeps.ray_tune.tuner.run_jobs", self._run_jobs)
         monkeypatch.setattr("minrl.sweeps.storage.trial.wait_for_base_model", lambda *_: True)
         monkeypatch.setattr("minrl.sweeps.running.job.redirect_output_to_log", lambda path: None)

@@ -13,9 +13,10 @@ from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.estimate import duration, host_memory
 from minrl.sweeps.ray_tune import scheduling
 from minrl.sweeps.running.options import RunOptions
+from minrl.sweeps.running.plan_report import PlanReport
 from minrl.sweeps.running.queue import JobQueue
 from minrl.sweeps.running.submission import Submission, plan_sweep
-from minrl.sweeps.running.submitting import PlanSummary, build_submission_record, publish_submission
+from minrl.sweeps.running.submitting import build_submission_record, publish_submission
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.trial.gpus import VisibleGpu
@@ -39,7 +40,7 @@ class Lab:
         options = RunOptions(address=address)
         sweep = plan_sweep(Submission(spec, self._runs_dir, options=options))
         record, shared = (
-            build_submission_record(sweep, options, PlanSummary("", ""), self._console),
+            build_submission_record(sweep, options, PlanReport(), self._console),
             SharedFolder(sweep.sweep_dir),
         )
         publish_submission(shared, record, sweep.trials)

@@ -49,7 +49,7 @@ def test_a_trial_that_is_far_too_large_does_not_start(command, show_gpu, minrl, 
 
 @pytest.mark.parametrize("mode", [[], ["--dry-run"]])
 def test_a_trial_is_not_queued_for_a_gpu_that_is_far_too_small(mode, minrl, write_spec, monkeypatch, tmp_path):
-    monkeypatch.setattr("minrl.sweeps.slurm.submitting.check_sbatch", lambda *_, **__: None)
+    monkeypatch.setattr("minrl.sweeps.slurm.runner.check_sbatch", lambda *_, **__: None)
     file = write_spec(overrides=[*LARGE_TOY, "resources.gpus=1", "resources.accelerator=l4-24gb"])
     code, output = minrl("submit", str(file), "--slurm", "--offline", *mode)
     assert (code, "one l4-24gb has 22.5 GiB" in output, "resources.accelerator" in output) == (2, True, True), output

@@ -1,4 +1,4 @@
-"""Submits a sweep on a login node: checks it, records the submission, and queues the jobs that are missing."""
+"""The runner of `minrl submit --slurm`, on a login node. It queues the missing jobs, which follow the submission."""
 
 import math
 import os
@@ -6,7 +6,7 @@ import shlex
 import shutil
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -28,13 +28,15 @@ from minrl.core.terminal import escape_unprintable, open_console
 from minrl.core.values import pluralize
 from minrl.sweeps.planning.estimate.gpu_sharing import choose_gpu_reservations
 from minrl.sweeps.planning.ledger import FINISHED_STATES
+from minrl.sweeps.planning.submissions import SubmissionRecord
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.progress.conclusion import print_next_commands
 from minrl.sweeps.running.locks import SweepRunningError, is_sweep_running, lock_submissions, read_lock_holder
 from minrl.sweeps.running.planned_sweep import PlannedSweep
-from minrl.sweeps.running.submission import Submission, plan_sweep
-from minrl.sweeps.running.submitting import print_plan, record_submission
-from minrl.sweeps.running.sweep_checks import check_sweep
+from minrl.sweeps.running.runner import Runner
+from minrl.sweeps.running.submission import Submission
+from minrl.sweeps.running.submitting import Turn
+from minrl.sweeps.running.sweep_checks import check_fit_in_jobs
 from minrl.sweeps.running.tracking import check_mlflow_store, open_tracking
 from minrl.sweeps.slurm.script import (
     JobScript,
@@ -78,62 +80,75 @@ def check_sbatch(options: Sequence[str], must_exist: bool) -> None:
         raise ConfigError("sbatch not found: run this on a login node of a Slurm cluster, or add --dry-run")
 
 
-def submit_to_slurm(submission: Submission, sbatch_options: Sequence[str], console: Console) -> None:
-    """Submits a sweep that is `by_slurm`. Raises `ConfigError` first if it, its store or the options are wrong."""
-    shared = SharedFolder(submission.sweep_dir)
-    submission, options = _recall_options(submission, SbatchOptions(sbatch_options), console)
-    sweep = _plan_and_check(submission, options, console)
-    script = _choose_job_script(submission, sweep.trials, options, console)
-    _reject_other_driver(shared)
-    check_mlflow_store(submission.options, console)
-    built_in = (trial.config for trial in sweep.to_run if trial.config.program.command is None)
-    download_hub_models(config.model for config in built_in)  # jobs may have no network, and hold a GPU
-    summary = print_plan(sweep, submission.options, console)
-    with lock_submissions(shared.path):
-        jobs = list_sweep_jobs(shared)
-        is_running = is_sweep_running(shared)
-        sweep, record = record_submission(
-            sweep, submission.options, summary, shared, console, has_runners=is_running or bool(jobs)
-        )
-        kept_options = {"options": options.without_start_conditions(), "concurrency": submission.options.concurrency}
-        write_json(_get_options_file(submission), kept_options)
-        selected = [name for name, trial in record.trials.items() if trial.is_selected]
+class SlurmRunner(Runner):
+    """Trains nothing itself. A dry run prints the jobs that it would queue, and their script."""
+
+    _submission: Submission
+    _script: JobScript
+    _jobs: Sequence[QueuedJob] = ()
+    _is_running = False
+    _held: ExitStack  # the lock on submissions
+
+    def __init__(self, sbatch_options: Sequence[str], console: Console, is_dry_run: bool = False) -> None:
+        super().__init__(console)
+        self._sbatch_options, self.is_dry_run = SbatchOptions(sbatch_options), is_dry_run
+
+    def accept(self, submission: Submission) -> Submission:
+        submission = submission.with_options(by_slurm=True)
+        self._submission, self._sbatch_options = _recall_options(submission, self._sbatch_options, self.console)
+        return super().accept(self._submission)
+
+    def check_machines(self, sweep: PlannedSweep) -> None:
+        super().check_machines(sweep)
+        options = self._sbatch_options
+        requests = (options.find_value(*names) or "" for names in GPU_TYPE_OPTIONS)
+        check_fit_in_jobs(sweep, next(filter(None, map(find_named_accelerator, requests)), None), self.console)
+        self._script = _choose_job_script(self._submission, sweep.trials, options, self.console, self.is_dry_run)
+
+    def print_forecast(self, sweep: PlannedSweep) -> None:
+        with suppress(SlurmError):  # `check_machines` has reported it
+            self._jobs = list_sweep_jobs(self.shared)
+        changes = plan_job_changes(self._submission, len(sweep.to_run), self._script, self._jobs)
+        self.console.print(_describe_job_changes(changes, self._script, job_id=None), soft_wrap=True)
+        command = [shlex.join(self._script.build_command(changes.num_new))] if changes.num_new else []
+        for line in ("", *command, "", *self._script.text.splitlines()):
+            self.console.out(escape_unprintable(line), highlight=False)
+
+    @contextmanager
+    def start(self, sweep: PlannedSweep) -> Iterator[None]:
+        _reject_other_driver(self.shared)
+        check_mlflow_store(self.options, self.console)
+        built_in = (trial.config for trial in sweep.to_run if trial.config.program.command is None)
+        download_hub_models(config.model for config in built_in)  # jobs may have no network, and hold a GPU
+        with ExitStack() as self._held:
+            yield
+
+    def take_turn(self, sweep: PlannedSweep) -> AbstractContextManager[Turn]:
+        """The turn lasts until the jobs are queued, so that two submissions do not both queue them."""
+        self._held.enter_context(lock_submissions(self.shared.path))
+        self._jobs, self._is_running = list_sweep_jobs(self.shared), is_sweep_running(self.shared)
+        return nullcontext(Turn(has_runners=self._is_running or bool(self._jobs)))
+
+    def run(self, sweep: PlannedSweep, record: SubmissionRecord) -> int:
+        submission, script, console = self._submission, self._script, self.console
+        options = self._sbatch_options.without_start_conditions()
+        write_json(_get_options_file(submission), {"options": options, "concurrency": self.options.concurrency})
         rows = dict(zip((trial.directory for trial in sweep.trials), sweep.read_rows(), strict=True))
-        changes = plan_job_changes(
-            submission, sum(rows[name].state not in FINISHED_STATES for name in selected), script, jobs
-        )
-        if changes.num_new and not is_running:  # a runner sends each new plan itself
-            open_tracking(submission.options, shared.path, record.plan, console)
-        job_id = _apply_job_changes(changes, script, shared)
-    console.print(_describe_job_changes(changes, script, job_id), soft_wrap=True)
-    name = submission.spec.name
-    steps = [(f"status {name}", "its trials and jobs"), (f"logs {name}", "its output"), (f"stop {name}", "to pause it")]
-    print_next_commands(steps, submission.runs_dir, None, console)
-
-
-def print_slurm_plan(submission: Submission, sbatch_options: Sequence[str], console: Console) -> None:
-    """Prints what `submit_to_slurm` would do, with the job script."""
-    submission, options = _recall_options(submission, SbatchOptions(sbatch_options), console)
-    sweep = _plan_and_check(submission, options, console)
-    script = _choose_job_script(submission, sweep.trials, options, console, is_dry_run=True)
-    print_plan(sweep, submission.options, console)
-    jobs: list[QueuedJob] = []
-    with suppress(SlurmError):  # reported above
-        jobs = list_sweep_jobs(SharedFolder(submission.sweep_dir))
-    changes = plan_job_changes(submission, len(sweep.to_run), script, jobs)
-    console.print(_describe_job_changes(changes, script, job_id=None), soft_wrap=True)
-    command = [shlex.join(script.build_command(changes.num_new))] if changes.num_new else []
-    for line in ("", *command, "", *script.text.splitlines()):
-        console.out(escape_unprintable(line), highlight=False)
-
-
-def _plan_and_check(submission: Submission, options: SbatchOptions, console: Console) -> PlannedSweep:
-    missing: list[str] = []
-    sweep = plan_sweep(submission, missing)
-    requests = (options.find_value(*names) or "" for names in GPU_TYPE_OPTIONS)
-    accelerator = next(filter(None, map(find_named_accelerator, requests)), None)
-    check_sweep(sweep, submission.options, missing, console, accelerator)
-    return sweep
+        selected = [rows[name] for name, trial in record.trials.items() if trial.is_selected]
+        num_to_run = sum(row.state not in FINISHED_STATES for row in selected)
+        changes = plan_job_changes(submission, num_to_run, script, self._jobs)
+        if changes.num_new and not self._is_running:  # a runner sends each new plan itself
+            open_tracking(self.options, self.shared.path, record.plan, console)
+        job_id = _apply_job_changes(changes, script, self.shared)
+        console.print(_describe_job_changes(changes, script, job_id), soft_wrap=True)
+        name = submission.spec.name
+        steps = [
+            (f"status {name}", "its trials and jobs"),
+            (f"logs {name}", "its output"),
+            (f"stop {name}", "to pause it"),
+        ]
+        print_next_commands(steps, submission.runs_dir, None, console)
+        return 0
 
 
 def _reject_other_driver(shared: SharedFolder) -> None:

@@ -1,0 +1,125 @@
+"""Step 4 of `submit`: what a submission does with each trial, and the warnings about it. Every runner shows these."""
+
+import os
+import shlex
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from rich.console import Console
+
+from minrl.core.nonfatal import warn_on_error
+from minrl.core.terminal import escape_unprintable
+from minrl.core.values import pluralize
+from minrl.sweeps.planning.code import describe_private_files, hash_uncopied_inputs
+from minrl.sweeps.planning.estimate.needs import print_setting_warnings
+from minrl.sweeps.planning.evaluations import describe_evaluations
+from minrl.sweeps.planning.ledger import FINISHED_STATES
+from minrl.sweeps.planning.plan_changes import (
+    PlanComparison,
+    TrialChange,
+    count_changes,
+    describe_edits,
+    describe_kept_code,
+    describe_mixed_code,
+    format_changes,
+)
+from minrl.sweeps.planning.submissions import (
+    read_submissions,
+)
+from minrl.sweeps.planning.trials import (
+    PlannedTrial,
+    describe_setup,
+)
+from minrl.sweeps.running.options import RunOptions
+from minrl.sweeps.running.planned_sweep import PlannedSweep, describe_resumed_retraining, review_edits
+
+
+class PlanReport(NamedTuple):
+    """lines: the notes, changes and edits. description: of the models and tasks. counts: such as "keep 6, add 3"."""
+
+    lines: Sequence[str] = ()
+    description: str = ""
+    counts: str = ""
+
+
+def build_plan_report(sweep: PlannedSweep, options: RunOptions) -> PlanReport:
+    """Describes what the submission keeps, adds, continues, trains again and retires."""
+    lines = [
+        *_describe_earlier_code(sweep),
+        *describe_mixed_code(sweep.trials),
+        *describe_private_files(sweep.trials),
+        *describe_resumed_retraining(sweep),
+        *sweep.spec.edit_notes,
+        *describe_evaluations(sweep.evaluations, sweep.trials, sweep.rows),
+    ]
+    description = counts = ""
+    with warn_on_error("the list of changes"):
+        changes = list_plan_changes(sweep)
+        review = review_edits(sweep, trains_here=not options.trains_elsewhere)
+        lines += [*format_changes(changes), *describe_edits(review, sweep.trials, sweep.rows)]
+        counts = count_changes(changes, review.newly_accepted)
+    with warn_on_error("the description of the sweep"):
+        description = describe_setup(sweep.trials)
+    return PlanReport(lines, description, counts)
+
+
+def print_plan(sweep: PlannedSweep, report: PlanReport, console: Console) -> None:
+    num_done = sum(row.state in FINISHED_STATES for row in sweep.rows)
+    num_evaluated = sweep.num_to_evaluate
+    evaluated = f", {num_evaluated} to evaluate" if num_evaluated else ""
+    to_run = f"{len(sweep.to_run) - num_evaluated} to run{evaluated}"
+    console.print(f"{sweep.spec.name}: {pluralize(len(sweep.trials), 'trial')}, {num_done} done before, {to_run}")
+    for line in (*report.lines, report.description):
+        console.print(line, soft_wrap=True)
+
+
+def print_plan_warnings(sweep: PlannedSweep, options: RunOptions, console: Console) -> None:
+    """Prints what may be a mistake in the trials that have to run."""
+    with warn_on_error("the search for warnings"):
+        print_setting_warnings(sweep.to_run, console, trains_here=not options.trains_elsewhere)
+    _print_archive_misses(sweep, console)
+
+
+def _print_archive_misses(sweep: PlannedSweep, console: Console) -> None:
+    """Prints why the archives of ``--reuse`` cannot replace the trials that have to be trained."""
+    if not sweep.choices.reuse:
+        return
+    from minrl.sweeps.storage.archived_trials import explain_archive_misses  # pandas is slow to import
+
+    trials = [trial for trial in sweep.to_train if trial.replacement is None]
+    with warn_on_error("the explanation of what is not reused"):
+        for line in explain_archive_misses(sweep.choices.reuse, trials):
+            console.out(escape_unprintable(line), highlight=False)
+
+
+def list_plan_changes(sweep: PlannedSweep) -> list[TrialChange]:
+    """What the submission does with each trial."""
+    sources = dict.fromkeys(sweep.archived, "an archive")
+    sources |= {trial_id: folder.parent.name for trial_id, folder in sweep.reused.items()}
+    comparison = PlanComparison(sweep.sweep_dir, sweep.spec.folder, sweep.has_to_run, sources)
+    return comparison.list_changes(sweep.trials, sweep.rows)
+
+
+def _describe_earlier_code(sweep: PlannedSweep) -> Iterator[str]:
+    resumes, confirms = sweep.choices.resumes, sweep.choices.confirms
+    if resumes is None:
+        yield from describe_kept_code(sweep.trials)
+        if confirms is not None:
+            yield from _describe_unconfirmed_inputs(sweep.runs_dir / confirms.sweep, sweep.trials)
+        return
+    file = shlex.quote(os.path.relpath(sweep.spec.source))
+    yield f"resumes submission {resumes.number}: to apply later edits, give its file {file} instead"
+
+
+def _describe_unconfirmed_inputs(confirmed_dir: Path, trials: Sequence[PlannedTrial]) -> Iterator[str]:
+    """A warning if data or private code have changed since the sweep that the trials confirm. These have no copy."""
+    changed = set()
+    for record in read_submissions(confirmed_dir, limit=1):
+        earlier = {record.entries[name]["variant"]: submitted.inputs for name, submitted in record.trials.items()}
+        for variant, trial in {trial.identity.variant: trial for trial in trials}.items():
+            hashes = hash_uncopied_inputs(trial)
+            changed |= {name for name, digest in earlier.get(variant, {}).items() if hashes.get(name, digest) != digest}
+    if changed:
+        names = escape_unprintable(", ".join(sorted(changed)))
+        yield f"warning: {names} changed after {confirmed_dir.name} was submitted: the new seeds get the new version"
