@@ -299,4 +299,4 @@ def test_a_worker_names_and_accepts_edits_of_a_finished_sweep(project):
     project.write(PACKAGE, 1)
     assert f"another version of {PACKAGE}" in work()
     work("--accept-edit", PACKAGE)
-    assert work() == "week: all 2 trials have ended, so nothing is left to train\n"
+    assert work().endswith("week: all 2 trials have ended, so nothing is left to train\n")

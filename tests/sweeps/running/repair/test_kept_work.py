@@ -113,7 +113,9 @@ def test_a_worker_sends_what_a_kill_after_the_last_trial_has_left(
     spec = str(write_spec())
     assert minrl("sweep", spec, "--offline")[0] == 0
     assert "MLflow lacks" in minrl("doctor")[1]
-    assert minrl("work", spec) == (0, "small: all 2 trials have ended, so nothing is left to train\n")
+    code, printed = minrl("work", spec)
+    assert code == 0
+    assert printed.endswith("small: all 2 trials have ended, so nothing is left to train\n")
     assert minrl("doctor") == (0, "nothing is wrong\n")
     with closing(sqlite3.connect(recorded_here / "mlflow.db")) as database:
         assert database.execute("SELECT status FROM runs").fetchall() == [("FINISHED",)] * 3

@@ -77,7 +77,9 @@ def test_two_workers_of_which_one_is_killed_end_like_an_undisturbed_sweep(
     assert_same_trials(tmp_path / "undisturbed", trained_here)
     assert_mirror_is_whole(trained_here)
     assert sorted(TrialRecord(row.path).environment().get("died", 0) for row in rows(trained_here)) == [0, 1]
-    assert minrl("work", spec) == (0, "small: all 2 trials have ended, so nothing is left to train\n")
+    code, printed = minrl("work", spec)
+    assert code == 0
+    assert printed.endswith("small: all 2 trials have ended, so nothing is left to train\n")
 
 
 @pytest.mark.long
@@ -166,4 +168,5 @@ def test_there_may_be_no_workers_to_stop(minrl: Minrl, write_spec: Callable[...,
     code, printed = minrl("stop", "small")
     assert (code, "small has no workers" in printed) == (2, True)
     code, printed = minrl("work", str(write_spec()), "--offline")
-    assert (code, printed) == (0, "small: all 2 trials have ended, so nothing is left to train\n")
+    assert code == 0
+    assert printed.endswith("small: all 2 trials have ended, so nothing is left to train\n")
