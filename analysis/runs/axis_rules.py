@@ -5,6 +5,7 @@ from typing import Any
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_setting_value, list_used_axis_values
+from minrl.analysis.runs.searches import list_searched_axes
 
 BEST, MEAN = "best", "mean"  # values of `Runs.axis_rules`
 _LEARNING_RATES = ("lr", "lr_scale", "learning_rate")
@@ -20,12 +21,13 @@ def is_learning_rate(axis: str) -> bool:
 
 
 def list_best_axes(runs: Runs) -> tuple[str, ...]:
-    """The axes whose best values give the main result: learning rates, and those on which variants have their own."""
-    chosen = []
+    """The axes whose best values give the main result: searched ones, learning rates, and variants' own axes."""
+    chosen, searched = [], list_searched_axes(runs)
     for axis in runs.axes:
         by_variant = list(_list_values_by_variant(runs, axis).values())
         has_other_values = runs.are_trials and any(values != by_variant[0] for values in by_variant)
-        is_best = is_learning_rate(axis) or (_plans_different_values(runs, axis) and _is_tunable(runs, axis))
+        is_own = _plans_different_values(runs, axis) and _is_tunable(runs, axis)
+        is_best = axis in searched or is_learning_rate(axis) or is_own
         rule = runs.axis_rules.get(axis, BEST if is_best and axis not in runs.declared.guessed_axes else MEAN)
         if rule == BEST and (has_other_values or any(len(values) > 1 for values in by_variant)):
             chosen.append(axis)

@@ -10,8 +10,9 @@ from math import sqrt
 from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
-from minrl.analysis.statistics.means import Array
+Array = NDArray[np.float64]  # not that of `means`, because `minrl status` must not wait for SciPy
 
 FIRST_SEEDS = 2  # before these, a value is dropped only if it diverges
 MAX_STANDARD_ERRORS = 1.5  # by which a value may trail the best one

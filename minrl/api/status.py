@@ -15,18 +15,24 @@ from minrl.core.file_sizes import measure_size
 from minrl.core.installation import require_full_install
 from minrl.core.terminal import open_console
 from minrl.core.text_table import Cell, StyledText, TextTable
-from minrl.records.plan import EMPTY_PLAN
+from minrl.records.plan import EMPTY_PLAN, DroppedValue
 from minrl.sweeps.planning.ledger import (
     TrialRow,
     list_sweep_names,
     make_following_ledger,
     make_no_sweep_error,
+    read_dropped_values,
     read_ledger,
 )
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.progress.history import describe_submissions, list_submitted_sweeps
 from minrl.sweeps.progress.matrix import render_status_matrix
-from minrl.sweeps.progress.table import build_trial_table, format_state_counts, print_trial_details
+from minrl.sweeps.progress.table import (
+    build_trial_table,
+    format_state_counts,
+    print_dropped_values,
+    print_trial_details,
+)
 from minrl.sweeps.progress.views import SweepProgress, load_progress_timing, watch_sweep
 from minrl.sweeps.running.activity import (
     describe_sweep_activity,
@@ -174,6 +180,7 @@ def print_sweep_status(sweep_dir: Path, trials: bool, console: Console) -> None:
     """Prints a table of variants and seeds, or one line per trial with `trials`, and further details below."""
     rows, plan = correct_killed_trials(read_ledger(sweep_dir)), read_plan(sweep_dir) or EMPTY_PLAN
     print_trial_rows(sweep_dir.name, plan.get("of", ""), rows, trials, console)
+    print_dropped_values(read_dropped_values(sweep_dir), console)
     for line in (describe_disk_use(sweep_dir, rows), *describe_submissions(sweep_dir, limit=None if trials else 1)):
         console.print(line, style="dim", soft_wrap=True)
 
@@ -183,14 +190,27 @@ def list_status_records(shared: SharedFolder) -> list[dict[str, Any]]:
     rows = correct_killed_trials(read_ledger(shared.path))
     starts = summarize_failed_starts(read_start_log(shared), [row.path.name for row in rows])
     activity = {"waiting": read_waiting_lines(shared), "slurm_jobs": summarize_slurm_jobs(shared)}
-    return [{"sweep": shared.path.name, **row.to_dict(), **starts[row.path.name], **activity} for row in rows]
+    dropped = read_dropped_values(shared.path)
+    return [
+        {"sweep": shared.path.name, **row.to_dict(), **starts[row.path.name], **activity}
+        | _find_drop_reason(row, dropped)
+        for row in rows
+    ]
+
+
+def _find_drop_reason(row: TrialRow, dropped: Sequence[DroppedValue]) -> dict[str, str]:
+    """The JSON field of a trial whose value a search has dropped."""
+    own = (value for value in dropped if value["variant"] == row.variant)
+    reasons = [value["reason"] for value in own if value["values"].items() <= row.axes.items()]
+    return {"dropped": reasons[0]} if reasons else {}
 
 
 def print_archive_status(
     source: str, runs_dir: Path, trials: bool, as_json: bool, console: Console, uri: str | None = None
 ) -> None:
     """Prints an archive, an imported study or a sweep in the store `uri`, like `print_sweep_status` or as JSON."""
-    from minrl.analysis.runs.setups import describe_table_setup  # only here, because pandas takes a second to import
+    from minrl.analysis.runs.searches import list_dropped_values  # only here, because pandas takes a second to import
+    from minrl.analysis.runs.setups import describe_table_setup
     from minrl.analysis.runs.source import find_imported_archive, open_sources
     from minrl.sweeps.progress.imported import build_archive_trial_rows
 
@@ -202,6 +222,7 @@ def print_archive_status(
     for runs in sweeps:
         description = "imported" if find_imported_archive(runs_dir, source) else describe_table_setup(runs.runs)
         print_trial_rows(runs.sweep, description, build_archive_trial_rows(runs), trials, console)
+        print_dropped_values(list_dropped_values(runs), console)
 
 
 def print_trial_rows(name: str, description: str, rows: Sequence[TrialRow], trials: bool, console: Console) -> None:

@@ -18,6 +18,11 @@ _OVERRIDES: Schema = {
     "items": {"type": "string"},
 }
 _AXIS = {"title": "a list of values, e.g. [4, 8]", "type": "array", "minItems": 1}
+_AXES: Schema = {
+    "title": "a mapping of settings to lists of values",
+    "type": ["object", "null"],
+    "additionalProperties": _AXIS | {"type": ["array", "object"], "additionalProperties": _AXIS},
+}
 _TIME = mapping_with_keys(dict.fromkeys(SECONDS_PER_UNIT, _AMOUNT)) | {
     "title": "a time",
     "type": ["string", "object", "null"],
@@ -75,11 +80,18 @@ SWEEP_KEYS = {
     "axes": SweepKey(
         "{rollout.n: [4, 8]}",
         "Runs each variant that uses the setting with each value. A variant can have [its own](sweeps.md#axes).",
-        {
-            "title": "a mapping of settings to lists of values",
-            "type": ["object", "null"],
-            "additionalProperties": _AXIS | {"type": ["array", "object"], "additionalProperties": _AXIS},
-        },
+        _AXES,
+    ),
+    "search": SweepKey(
+        "{optim.lr_scale: [0.333, 1, 3]}",
+        "Like `axes`, but values that lose [get no more seeds](sweeps.md#search-for-the-best-value).",
+        _AXES,
+    ),
+    "search_by": SweepKey("pass@k", "Metric that decides the search; default: the main result.", _TEXT),
+    "search_beyond": SweepKey(
+        "1",
+        "Most values that the search adds beyond each end of a list; default: 2.",
+        {"title": "a whole number from 0 to 5", "type": "integer", "minimum": 0, "maximum": 5},
     ),
     "evaluations": SweepKey(
         "{warm: [evaluation.temperature=0.6]}",
@@ -174,7 +186,7 @@ SWEEP_SCHEMA = mapping_with_keys(_PROPERTIES, REQUIRED_KEYS)
 
 def build_sweep_schema() -> Schema:
     """The schema for editors. With `command`, settings have further forms, which minrl converts before its check."""
-    settings = {name: _PROPERTIES[name] for name in ("variants", "overrides", "axes")}
+    settings = {name: _PROPERTIES[name] for name in ("variants", "overrides", "axes", "search")}
     return {
         "$schema": DIALECT,
         **SWEEP_SCHEMA,

@@ -19,7 +19,9 @@ from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import parse_user_path
 from minrl.core.schemas import check_schema
 from minrl.core.values import UnquotedScalar, read_yaml
+from minrl.records.plan import PlannedSearch
 from minrl.sweeps.file.schema import SWEEP_SCHEMA
+from minrl.sweeps.file.search_keys import merge_axes, parse_search
 from minrl.sweeps.grid.overrides import decode_axis_value, encode_axis_value
 from minrl.sweeps.grid.sweep_grid import SIDE_STUDIES_DIR, SPECS_DIR, Axes, Scalar, SweepGrid, find_code_folder
 from minrl.sweeps.grid.values import (
@@ -63,6 +65,7 @@ CUSTOM_CODE_KEYS = (
 class SweepSpec(SweepGrid):
     """The content of a sweep file: its grid of trials, and how they run.
 
+    search: names the axes that the file has under `search`.
     evaluations: the overrides of each named evaluation.
     edit_notes: what has become of an edit of the evaluation in `overrides` (`sweeps.planning.evaluation_edits`).
     budget_s, grace_s: in seconds, None for no limit.
@@ -78,6 +81,7 @@ class SweepSpec(SweepGrid):
     notify: str | None = None
     about: str = ""
     tuned: TuningRecord | None = None
+    search: PlannedSearch | None = field(default=None, kw_only=True)
     # Set by `minrl tune`: the values of the axes at which a variant is the trunk or teacher of others.
     held: Mapping[str, Mapping[str, Scalar]] = field(default_factory=dict, kw_only=True)
     tags: Mapping[str, str] = field(default_factory=dict, kw_only=True)
@@ -98,15 +102,15 @@ class SweepSpec(SweepGrid):
         own = {variant: to_dict(axes) for variant, axes in self.own_axes.items() if variant in self.variants}
         return to_dict(self.axes) | own
 
-    def with_axes(self, content: Mapping[str, Any] | None) -> SweepSpec:
+    def with_axes(self, content: Mapping[str, Any] | None, section: str = "axes") -> SweepSpec:
         """The sweep with this content of the key ``axes``, in which a mapping holds the own axes of a variant."""
         own = {str(label): axes for label, axes in (content or {}).items() if isinstance(axes, dict)}
         for label in own.keys() - self.variants.keys():
             hint = did_you_mean(label, list(self.variants))
-            raise ConfigError(f"axes.{label} must be a list of values, because there is no variant {label!r}{hint}")
+            raise ConfigError(f"{section}.{label} must be a list of values, as there is no variant {label!r}{hint}")
         shared = {key: values for key, values in (content or {}).items() if str(key) not in own}
-        own_axes = {label: _parse_axes(axes) for label, axes in own.items()}
-        return replace(self, axes=_parse_axes(shared), own_axes=own_axes)
+        own_axes = {label: _parse_axes(axes, section) for label, axes in own.items()}
+        return replace(self, axes=_parse_axes(shared, section), own_axes=own_axes)
 
     def keep_variants(self, labels: Collection[str]) -> SweepSpec:
         """The sweep with only these variants. They keep the task that they have among all."""
@@ -206,12 +210,14 @@ def _check_unquoted_axis_values(spec: SweepSpec, path: Path) -> None:
     """Only the file shows which texts on an axis have quotes."""
     if not spec.all_axes:
         return
-    content = read_yaml(path, as_text=True)["axes"]
-    axes = (entry.items() if isinstance(entry, dict) else [(key, entry)] for key, entry in content.items())
-    for key, values in itertools.chain.from_iterable(axes):
-        for value in itertools.chain.from_iterable(item if isinstance(item, list) else [item] for item in values):
-            if isinstance(value, UnquotedScalar):
-                check_unquoted_value(key, value, f"{path}: axes.{key}")
+    for section, content in read_yaml(path, as_text=True).items():
+        if section not in ("axes", "search") or not isinstance(content, dict):
+            continue
+        axes = (entry.items() if isinstance(entry, dict) else [(key, entry)] for key, entry in content.items())
+        for key, values in itertools.chain.from_iterable(axes):
+            for value in itertools.chain.from_iterable(item if isinstance(item, list) else [item] for item in values):
+                if isinstance(value, UnquotedScalar):
+                    check_unquoted_value(key, value, f"{path}: {section}.{key}")
 
 
 def _check_no_cut_text(spec: SweepSpec, path: Path) -> None:
@@ -236,7 +242,7 @@ def _build_spec(content: Any, source: str) -> SweepSpec:
         content = {**content, **parse_command_settings(read_yaml(Path(source), as_text=True))}
     check_schema(content, SWEEP_SCHEMA)
     program = parse_program_config(content, find_code_folder(Path(source)))
-    return SweepSpec(
+    spec = SweepSpec(
         source=source,
         name=parse_sweep_name(content["name"]),
         variants=_parse_variants(content["variants"]),
@@ -260,7 +266,10 @@ def _build_spec(content: Any, source: str) -> SweepSpec:
         tags=parse_tags(content.get("tags")),
         upload=tuple(content.get("upload") or ()),
         tuned=parse_tuning_record(content.get("tuned")),
-    ).with_axes(content.get("axes"))
+        search=parse_search(content),
+    )
+    spec.with_axes(content.get("search"), "search")  # for errors that name this key
+    return spec.with_axes(merge_axes(content.get("axes"), content.get("search")))
 
 
 def _parse_label(value: Any, key_path: str) -> str:
@@ -328,10 +337,10 @@ def _parse_seed_list(value: Any) -> tuple[int, ...]:
     return tuple(value)
 
 
-def _parse_axes(content: Mapping[str, Any]) -> Axes:
+def _parse_axes(content: Mapping[str, Any], section: str) -> Axes:
     for key in content:
         if key in ("seed", "scale"):
-            raise ConfigError(f"axes.{key}: use the sweep's own key {_describe_top_level_key(key)}")
+            raise ConfigError(f"{section}.{key}: use the sweep's own key {_describe_top_level_key(key)}")
     return {key: tuple(map(encode_axis_value, values)) for key, values in content.items()}
 
 

@@ -22,6 +22,7 @@ KEY_COMMENTS = {
     "overrides": "Settings for all trials, e.g. trainer.steps=100. See docs/reference/settings.md (`minrl init docs`).",
     "variants": "The label and the settings of each variant. Delete a line to leave one out.",
     "axes": "Each variant that uses such a setting runs with each of its values.",
+    "search": "Each variant gets its best value. Values that lose get no more seeds.",
     "evaluations": "Further evaluations of the saved models, by name.",
     "seeds": "Each variant runs once with each seed. You can add seeds later: finished trials are kept.",
     "command": "The command of one trial. See docs/reference/custom_trainers.md (`minrl init docs`).",

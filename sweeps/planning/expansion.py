@@ -14,8 +14,9 @@ from minrl.sweeps.planning.code import attach_code
 from minrl.sweeps.planning.history import SweepHistory, read_history
 from minrl.sweeps.planning.kept_code import KeptCode, find_kept_code
 from minrl.sweeps.planning.recorded_settings import apply_recorded_settings
+from minrl.sweeps.planning.search_values import expand_with_search
 from minrl.sweeps.planning.submitted_sweep import plan_resumed_trials
-from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials, list_all_seeds
+from minrl.sweeps.planning.trials import PlannedTrial, list_all_seeds
 from minrl.trainer.recording.code_copies import run_from_copy
 from minrl.trainer.recording.input_hashes import clear_code_caches
 
@@ -47,7 +48,7 @@ def expand_sweep(
 
     def expand_variants(variants: Sequence[str]) -> list[PlannedTrial]:
         part = select_variants(spec, variants)  # with the variants that these continue
-        trials = apply_recorded_settings(part, expand_to_trials(part, seeds, missing, runs_dir), history, retrained)
+        trials = apply_recorded_settings(part, expand_with_search(part, seeds, missing, runs_dir), history, retrained)
         wanted = [trial for trial in trials if trial.identity.variant in variants]
         return attach_code(wanted, spec.folder / Path(spec.source).name, has_storage)
 

@@ -7,7 +7,7 @@ add it to `_ROW_FILES`.
 import os
 import shutil
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
@@ -35,7 +35,7 @@ from minrl.records.directory import (
 from minrl.records.environment import TrialEnvironment
 from minrl.records.owner import read_current_phase, resolve_state
 from minrl.records.place import TrialPlace, read_trial_place
-from minrl.records.plan import EMPTY_PLAN, find_plan_file, list_sweep_folders, read_plan
+from minrl.records.plan import EMPTY_PLAN, DroppedValue, Plan, find_plan_file, list_sweep_folders, read_plan
 from minrl.records.reevaluation import (
     FINAL_EVAL_FILE,
     list_missing_evaluations,
@@ -44,6 +44,8 @@ from minrl.records.reevaluation import (
 )
 from minrl.records.repair import find_record_damage, read_status_despite_loss
 from minrl.records.stop_request import read_stop_request
+from minrl.sweeps.planning.search import SearchState, follow_search
+from minrl.sweeps.planning.search_terms import TrialEnd
 from minrl.trainer.recording.resuming import has_more_steps, why_results_outdated
 from minrl.trainer.trial.display.no_signal import read_no_signal_warnings
 from minrl.trainer.trial.display.progress import extract_held_out_curve
@@ -254,9 +256,37 @@ def require_sweep(name: str, runs_dir: Path) -> str:
 
 
 def read_ledger(sweep_dir: Path) -> list[TrialRow]:
-    """All trials of the newest plan, in its order; empty if the sweep was never submitted."""
+    """`read_needed_rows` for the newest plan; empty if the sweep was never submitted."""
     plan = read_plan(sweep_dir)
-    return [] if plan is None else read_trial_rows(sweep_dir, plan["trials"])
+    return [] if plan is None else read_needed_rows(sweep_dir, plan)
+
+
+def read_needed_rows(sweep_dir: Path, plan: Plan, glance: bool = False) -> list[TrialRow]:
+    """The trials of a plan, in its order, without those that its search does not need."""
+    rows = read_trial_rows(sweep_dir, plan["trials"], glance)
+    return select_needed_rows(rows, follow_search(plan, sweep_dir, list_trial_ends(rows)))
+
+
+def read_dropped_values(sweep_dir: Path) -> list[DroppedValue]:
+    """Those of the newest plan's search, by the present state of its trials."""
+    plan = read_plan(sweep_dir) or EMPTY_PLAN
+    rows = read_trial_rows(sweep_dir, plan["trials"]) if "search" in plan else []
+    search = follow_search(plan, sweep_dir, list_trial_ends(rows))
+    return [] if search is None else search.record["outcome"]["dropped"]
+
+
+def select_needed_rows(rows: Iterable[TrialRow], search: SearchState | None) -> list[TrialRow]:
+    return [row for row in rows if search is None or row.trial_id in search.urgencies]
+
+
+def list_trial_ends(rows: Iterable[TrialRow]) -> dict[str, TrialEnd]:
+    """What a search needs to know of the trials that have ended, by their ids."""
+    ends = {}
+    for row in rows:
+        if row.is_trained or row.state is TrialState.failed:
+            state = TrialState.done if row.pending_evaluations else row.state
+            ends[row.trial_id] = TrialEnd(state, row.path, None if row.is_damaged else f"{row.step} {row.updated_at}")
+    return ends
 
 
 def read_trial_rows(sweep_dir: Path, planned: Sequence[Mapping[str, Any]], glance: bool = False) -> list[TrialRow]:
@@ -272,18 +302,25 @@ class CachedLedger:
     """Rows of a plan's entries that are read repeatedly, for a display. Trials that are not running come from a cache.
 
     A trial that is done, or that has no folder, costs no call to the file system.
+
+    search: the state of the plan's search at the last call, whose unneeded trials are left out.
     """
 
-    def __init__(self, sweep_dir: Path, planned: Sequence[Mapping[str, Any]]) -> None:
-        self._sweep_dir = sweep_dir
-        self._entries = {entry["directory"]: entry for entry in planned}
+    def __init__(self, sweep_dir: Path, plan: Plan) -> None:
+        self._sweep_dir, self._plan = sweep_dir, plan
+        self._entries = {entry["directory"]: entry for entry in plan["trials"]}
+        self._ends: dict[str, TrialEnd] | None = None
+        self.search: SearchState | None = None
         self._idle_rows: dict[str, tuple[int | None, int | None, TrialRow]] = {}
 
     def __call__(self) -> list[TrialRow]:
         inodes: dict[str, int] = {}
         with suppress(FileNotFoundError), os.scandir(self._sweep_dir) as folders:
             inodes = {folder.name: folder.inode() for folder in folders}
-        return [self._read_cached_row(name, inodes.get(name)) for name in self._entries]
+        rows = [self._read_cached_row(name, inodes.get(name)) for name in self._entries]
+        if "search" in self._plan and (ends := list_trial_ends(rows)) != self._ends:
+            self.search, self._ends = follow_search(self._plan, self._sweep_dir, ends), ends
+        return select_needed_rows(rows, self.search)
 
     def _read_cached_row(self, name: str, inode: int | None) -> TrialRow:
         cached_inode, cached_mtime_ns, row = self._idle_rows.get(name, (None, None, None))
@@ -307,7 +344,7 @@ def make_following_ledger(sweep_dir: Path) -> Callable[[], list[TrialRow]]:
 
     @lru_cache(1)
     def open_ledger(plan_time_ns: int) -> CachedLedger:
-        return CachedLedger(sweep_dir, (read_plan(sweep_dir) or EMPTY_PLAN)["trials"])
+        return CachedLedger(sweep_dir, read_plan(sweep_dir) or EMPTY_PLAN)
 
     return lambda: open_ledger(_read_plan_time_ns(sweep_dir))()
 

@@ -110,6 +110,7 @@ def rebuild_submitted_spec(record: SubmissionRecord, runs_dir: Path) -> SweepSpe
         concurrency=record.concurrency,
         about=plan.get("about", ""),
         tuned=parse_tuning_record(plan.get("tuned")),
+        search=plan.get("search"),
         tags=plan.get("tags", {}),
         evaluations={name: planned.settings for name, planned in read_planned_evaluations(plan).items()},
         upload=tuple(plan.get("upload", ())),

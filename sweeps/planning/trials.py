@@ -443,6 +443,8 @@ def build_plan(spec: SweepSpec, trials: Sequence[PlannedTrial], code_hash: str) 
         "format": RUNS_FORMAT_VERSION,
         "trials": build_plan_entries(trials),
     }
+    if spec.search:
+        plan["search"] = spec.search
     if spec.tuned:
         plan["tuned"] = spec.tuned.for_variants(spec.variants).to_dict()
     return plan

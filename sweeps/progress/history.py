@@ -11,7 +11,7 @@ from minrl.core.addresses import default_tracking_uri, parse_sqlite_path, redact
 from minrl.core.encodings import fix_surrogates
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.records.directory import MIRROR_FILE
-from minrl.sweeps.planning.ledger import TrialRow, list_sweep_names, read_trial_rows
+from minrl.sweeps.planning.ledger import TrialRow, list_sweep_names, read_needed_rows
 from minrl.sweeps.planning.submissions import read_submissions
 from minrl.sweeps.planning.trials import read_plan
 
@@ -62,7 +62,7 @@ def _read_submitted_sweep(folder: Path, glance: bool) -> SubmittedSweep:
     except DamagedError as error:
         return SubmittedSweep(folder.name, notes=notes, problem=str(error))
     assert plan is not None, "a sweep is known by its plan"
-    rows = read_trial_rows(folder, plan["trials"], glance)
+    rows = read_needed_rows(folder, plan, glance)
     return SubmittedSweep(folder.name, plan["submitted_at"], plan.get("about", ""), notes, rows)
 
 

@@ -8,8 +8,11 @@ from rich.console import Console
 from rich.text import Text
 
 from minrl.core.durations import format_duration
+from minrl.core.terminal import escape_unprintable
 from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.core.values import join_truncated
+from minrl.records.plan import DroppedValue
+from minrl.records.search import describe_dropped_values
 from minrl.sweeps.planning.ledger import TO_EVALUATE, TrialRow, TrialState
 from minrl.sweeps.planning.plan_changes import format_trial_names
 from minrl.sweeps.progress.matrix import (
@@ -205,6 +208,13 @@ def group_trials_by_warning(warnings: Iterable[tuple[str, Sequence[str]]]) -> di
 def print_trial_details(rows: Sequence[TrialRow], console: Console) -> None:
     for line in (*format_trial_details(rows), *format_trial_warnings(rows).values()):
         console.print(line, soft_wrap=True)
+
+
+def print_dropped_values(dropped: Sequence[DroppedValue], console: Console) -> None:
+    if dropped:
+        console.print("the search has dropped:")
+    for line in describe_dropped_values(dropped):
+        console.print(f"  {escape_unprintable(line)}", soft_wrap=True, markup=False)
 
 
 def _is_in_runs_folder(row: TrialRow) -> bool:

@@ -41,6 +41,7 @@ class JobSchedule:
         self._waiting: dict[str, float] = {}  # the earliest start of each job
         self._early_errors: dict[str, str] = {}  # of jobs that have failed before their first step
         self._restarting: set[str] = set()
+        self._known_jobs = queue.jobs
         self._list_waiting_jobs()
 
     @property
@@ -48,9 +49,24 @@ class JobSchedule:
         return [self.queue.jobs[name] for name in self._waiting]
 
     def follow(self) -> None:
-        """Takes a newer submission, if there is one."""
+        """Takes a newer submission, if there is one, and what the search has decided."""
         if self.queue.follow():
             self._on_submission()
+        self._follow_changed_jobs()
+
+    def _follow_changed_jobs(self) -> None:
+        """A search reorders, drops and adds jobs. Unlike a submission, it gives failed ones no new chance."""
+        queue = self.queue
+        if queue.jobs is self._known_jobs:
+            return
+        added = queue.jobs.keys() - self._known_jobs.keys() - self.errors.keys()
+        self._known_jobs = queue.jobs
+        self._restarting |= added & queue.running.keys()  # they are just being stopped
+        waiting = self._waiting | dict.fromkeys(added - queue.running.keys(), 0.0)
+        self._waiting = {name: waiting[name] for name in queue.jobs if name in waiting}
+        self._early_errors = {name: error for name, error in self._early_errors.items() if name in queue.jobs}
+        if added:
+            self._prepare_waiting_jobs()
 
     def is_over(self) -> bool:
         """Whether no further job will start."""
@@ -100,6 +116,8 @@ class JobSchedule:
         if error is not None and not is_restarting:
             self.queue.record_failure(name, error)
         is_placed = self._release(name).place is not None
+        self.queue.follow_search()
+        self._follow_changed_jobs()
         if name not in self.queue.jobs:
             return
         if needs_new_process:
@@ -209,7 +227,11 @@ class JobSchedule:
     def _list_waiting_jobs(self) -> None:
         queue = self.queue
         names = [name for name in queue.jobs if name not in queue.running and not self._is_finished(name)]
-        self._waiting = dict.fromkeys(names, 0.0)
+        self._waiting, self._known_jobs = dict.fromkeys(names, 0.0), queue.jobs
+        self._prepare_waiting_jobs()
+
+    def _prepare_waiting_jobs(self) -> None:
+        queue, names = self.queue, list(self._waiting)
         self._next_try_at = 0.0
         self._fit_into_memory()
         if self._storage_sync is not None:

@@ -11,6 +11,7 @@ from minrl.core.errors import DamagedError
 from minrl.core.nonfatal import warn_on_error
 from minrl.records.directory import TrialRecord
 from minrl.records.plan import Plan, read_intact_plan
+from minrl.records.search import select_needed_trials
 from minrl.records.tracking.parent import (
     clear_sweep_results,
     ensure_sweep_run,
@@ -39,7 +40,7 @@ def open_sweep_run(uri: str, sweep_dir: Path, plan: Plan, will_train: bool = Tru
     If the plan has trials to train, the run loses its results. Otherwise the caller is about to write them anew.
     will_train: False if the caller only sends results.
     """
-    record = None
+    plan, record = select_needed_trials(plan, sweep_dir), None
     if "submission" in plan:
         with suppress(FileNotFoundError, DamagedError):  # `minrl doctor` reports it; the run then has no author
             record = read_submission(get_submission_file(sweep_dir, plan["submission"]))
@@ -92,6 +93,9 @@ def finish_mlflow_sweep_run(
             summary = replace(summary, pages=pages, write_pages=partial(write_pages, sweep_dir))
     if _has_other_trials_now(sweep_dir, plan):  # the runner of that submission ends the sweep's run
         return
+    if "search" in plan:
+        with warn_on_error("the search's outcome for MLflow"):
+            open_sweep_run(tracking.uri, sweep_dir, plan, will_train=False)
     states = {row.path.name: get_final_mlflow_state(row) for row in rows}
     finish_sweep_run(tracking.uri, tracking.parent_run_id, states, summary)
 

@@ -27,8 +27,16 @@ from minrl.records.tracking.store import (
 )
 from minrl.sweeps.planning.estimate.needs import get_grid_cell_name
 from minrl.sweeps.planning.evaluations import list_evaluated_configs
-from minrl.sweeps.planning.ledger import FINISHED_STATES, CachedLedger, TrialRow, TrialState, read_trial_rows
+from minrl.sweeps.planning.ledger import (
+    FINISHED_STATES,
+    CachedLedger,
+    TrialRow,
+    TrialState,
+    read_needed_rows,
+    read_trial_rows,
+)
 from minrl.sweeps.planning.retraining import name_last_retraining
+from minrl.sweeps.planning.search import SearchState
 from minrl.sweeps.planning.submissions import (
     SubmissionRecord,
     get_submission_file,
@@ -45,6 +53,7 @@ from minrl.sweeps.running.planned_sweep import PlannedSweep
 from minrl.sweeps.running.set_aside import StartEvent, StartOutcome, list_slots
 from minrl.sweeps.running.start_log import DRIVER, StartLog, describe_set_aside
 from minrl.sweeps.storage.presence import WAITING_FILE
+from minrl.sweeps.storage.search_record import record_search
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import mark_gpus_filled, mark_job_ending
 from minrl.sweeps.storage.stopping import StopRequest
@@ -54,6 +63,7 @@ from minrl.trainer.trial.gpu_needs import make_share_estimate
 from minrl.trainer.trial.gpus import MachineGpus, count_reserved_gpus, release_gpus
 
 UNKNOWN_SLOT = ""  # stands for those of a cluster on which no trial has failed
+SEARCH_INTERVAL_S = 1.0  # between looks at the trials of other runners, while a job runs
 FILLED_PATIENCE_S = 30.0  # in a Slurm job. The processes of the node's last job may still be ending
 
 
@@ -64,7 +74,7 @@ class JobQueue:
 
     Attributes:
         trials: All trials of the newest submission, by the names of their folders.
-        jobs: Those that are to run unless they are finished, in the order of their start.
+        jobs: Those that are to run unless they are finished, in the order of their start. A search replaces them.
         running: The jobs between `start` and `finish`.
         tracking: The sweep in MLflow, with the tags of the newest submission.
         starts: Where trials have failed before their first step, and where they have taken one.
@@ -93,6 +103,10 @@ class JobQueue:
         self._plan_version: tuple[int, int] | None = None
         self._gpus = MachineGpus()
         self._waiting_text = ""
+        self.jobs: dict[str, TrialJob] = {}
+        self._planned_jobs = self.jobs  # also those that the search does not need
+        self._search: SearchState | None = None
+        self._next_search_at = 0.0
         self._blocked_since: float | None = None
         self._reported_gpus: set[str] = set()
         self._reported_slots: set[str] = set()
@@ -116,7 +130,31 @@ class JobQueue:
     # --- submissions --------------------------------------------------------------------------------------------------
 
     def follow(self) -> bool:
-        """Takes a newer submission, and returns whether there was one. One that cannot be read changes nothing."""
+        """Follows the search, and takes a newer submission. Returns whether there was one."""
+        is_resubmitted = self._follow_submissions()
+        if not self.running or time.monotonic() >= self._next_search_at:
+            self.follow_search()
+        return is_resubmitted
+
+    def follow_search(self) -> None:
+        """Gives `jobs` those that the search needs now, and then those that it may need. Stops the dropped ones."""
+        if "search" not in self.record.plan:
+            return
+        self._next_search_at = time.monotonic() + SEARCH_INTERVAL_S
+        self._ledger()
+        search = self._ledger.search
+        if search is None or search is self._search:
+            return
+        self._search = search
+        record_search(self._shared, search)
+        urgencies = {name: search.urgencies.get(job.identity.trial_id) for name, job in self._planned_jobs.items()}
+        wanted = {name: urgency for name, urgency in urgencies.items() if urgency is not None}
+        for name in self.running.keys() & self.jobs.keys() - wanted.keys():
+            self.stop_for_restart(name)  # its value may return
+        self.jobs = {name: self._planned_jobs[name] for name in sorted(wanted, key=wanted.__getitem__)}
+
+    def _follow_submissions(self) -> bool:
+        """A submission that cannot be read changes nothing."""
         sweep_dir = self._shared.path
         try:
             stat = (sweep_dir / PLAN_FILE).stat()
@@ -144,11 +182,12 @@ class JobQueue:
         return True
 
     def close_unless_resubmitted(self) -> bool:
-        """Returns False if there is a newer submission. Otherwise this runner gets no further ones."""
+        """Returns False if a newer submission or the search has further jobs. Otherwise this runner gets no more."""
         with lock_submissions(self._shared.path):
             self._shared.refresh()
             self._plan_version = None
-            if self.follow():
+            known = set(self.jobs)
+            if self.follow() or not known.issuperset(self.jobs):
                 return False
             self.stop.close()
             if self.options.follows and (attempt := read_current_attempt()) is not None:
@@ -188,7 +227,8 @@ class JobQueue:
     def _take_submission(self, record: SubmissionRecord, trials: Sequence[PlannedTrial], is_trusted: bool) -> None:
         self.record = record
         self.trials = {trial.directory: trial for trial in trials}
-        self._ledger = CachedLedger(self._shared.path, record.plan["trials"])
+        self._ledger = CachedLedger(self._shared.path, record.plan)
+        self._search = None
         selected = [self.trials[name] for name, submitted in record.trials.items() if submitted.is_selected]
         if self.sweep.choices.only_evaluates and record.name == self._first_submission:
             rows = self.read_rows([trial.directory for trial in selected])
@@ -208,10 +248,12 @@ class JobQueue:
         self._share_estimates = {  # all seeds of a grid cell have one, which remembers its answers
             get_grid_cell_name(trial): make_share_estimate(trial.config, may_start_cuda=True) for trial in allowed
         }
-        self.jobs: dict[str, TrialJob] = {}
+        self.jobs = {}
         for trial in allowed:
             job = self._build_job(trial, tracking)
             self.jobs[trial.directory] = replace(job, code_folder=code_folder, cwd=cwd)
+        self._planned_jobs = self.jobs
+        self.follow_search()
         if self._runner != DRIVER:
             self.starts.offer_gpus(self._list_gpu_slots() if any(job.gpus for job in self.jobs.values()) else [])
         for name, job in self.running.items():
@@ -243,9 +285,10 @@ class JobQueue:
     # --- trials -------------------------------------------------------------------------------------------------------
 
     def read_rows(self, names: Sequence[str] | None = None) -> list[TrialRow]:
-        """The state of the trials in these folders; by default of all."""
-        entries = self.record.entries
-        return read_trial_rows(self._shared.path, [entries[name] for name in (entries if names is None else names)])
+        """The state of the trials in these folders; by default of all that are needed."""
+        if names is None:
+            return read_needed_rows(self._shared.path, self.record.plan)
+        return read_trial_rows(self._shared.path, [self.record.entries[name] for name in names])
 
     def glance_at_rows(self) -> list[TrialRow]:
         """`read_rows` for a display."""

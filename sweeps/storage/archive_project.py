@@ -19,6 +19,7 @@ from minrl.core.masking import MASK
 from minrl.core.outputs import write_new_folder
 from minrl.core.terminal import escape_unprintable, open_console
 from minrl.core.values import join_truncated
+from minrl.sweeps.file.search_keys import format_axes_and_search
 from minrl.sweeps.file.spec import SweepSpec, parse_spec
 from minrl.sweeps.file.writing import format_sweep_content
 from minrl.sweeps.planning.evaluations import read_planned_evaluations
@@ -26,7 +27,7 @@ from minrl.sweeps.planning.plan_settings import read_cell_settings
 from minrl.trainer.custom_code.permission import ALLOW_CODE_OPTION
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX, TOOLS_INPUT
 
-_FILE_KEYS = ("name", "scale", "overrides", "variants", "axes", "tuned", "seeds")
+_FILE_KEYS = ("name", "scale", "overrides", "variants", "tuned", "seeds")
 
 
 def write_archive_project(source: str, out: Path | None, allowed: Collection[str] = ()) -> Path:
@@ -72,7 +73,7 @@ def _build_sweep_content(runs: Runs, source: str) -> dict[str, Any]:
         raise ConfigError(f"{source} has no plan of a sweep, so it cannot be continued")
     if "program.command" in runs.runs and runs.runs["program.command"].notna().any():
         raise ConfigError(f"{source} is the study of a custom trainer: continue it with its sweep file and --reuse")
-    content = {key: plan[key] for key in _FILE_KEYS if plan.get(key)}
+    content = {key: plan[key] for key in _FILE_KEYS if plan.get(key)} | format_axes_and_search(plan)
     if evaluations := read_planned_evaluations(plan):
         content["evaluations"] = {name: list(named.settings) for name, named in evaluations.items()}
     if stop := _find_stop_rules(plan):

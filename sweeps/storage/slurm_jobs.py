@@ -103,10 +103,10 @@ def has_work_for_jobs(shared: SharedFolder) -> bool:
     """False if the sweep is stopped, or if the trials that the newest submission has selected are finished."""
     states = {row.path.name: row.state for row in read_ledger(shared.path)}
     return read_stop_time(shared) is None and any(
-        states.get(name) not in FINISHED_STATES
+        states[name] not in FINISHED_STATES
         for record in read_submissions(shared.path, limit=1)
         for name, trial in record.trials.items()
-        if trial.is_selected
+        if trial.is_selected and name in states
     )
 
 

@@ -22,6 +22,7 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.extras.claims.deciding import list_compared_variants
 from minrl.records.plan import EMPTY_PLAN
+from minrl.sweeps.file.search_keys import format_axes_and_search
 from minrl.sweeps.file.spec import MAX_LABEL_LENGTH, SweepSpec, parse_spec
 from minrl.sweeps.planning.choices import ClaimConfirmation
 from minrl.sweeps.planning.evaluations import read_planned_evaluations
@@ -65,10 +66,11 @@ def read_spec_from_archive(archive: str, runs_dir: Path) -> SweepSpec:
     Raises `ConfigError` for runs of another trainer, and if the archive has several sweeps.
     """
     runs = open_source(archive, runs_dir, metric_keys=(keys.REWARD_ACCURACY,))
-    required_keys = ("scale", "overrides", "variants", "axes", "seeds")
-    if not runs.has_standard_settings or runs.plan is None or not runs.plan.keys() >= set(required_keys):
+    required_keys = ("scale", "overrides", "variants", "seeds")
+    if not runs.has_standard_settings or runs.plan is None or not runs.plan.keys() >= {*required_keys, "axes"}:
         raise ConfigError(f"{archive} does not record how to train its runs: give the sweep file")
     content = {key: runs.plan[key] for key in (*required_keys, "tuned") if runs.plan.get(key)}
+    content |= format_axes_and_search(runs.plan)
     content[keys.EVALUATIONS] = {
         name: list(named.settings) for name, named in read_planned_evaluations(runs.plan).items()
     }

@@ -11,6 +11,7 @@ from minrl.core.terminal import with_progress_bar
 from minrl.core.values import join_truncated, pluralize
 from minrl.records.directory import TrialRecord
 from minrl.records.repair import find_record_damage
+from minrl.records.search import read_needed_plan
 from minrl.records.tracking.earlier_runs import upgrade_earlier_runs
 from minrl.records.tracking.mirror import resend_trial_to_mlflow
 from minrl.records.tracking.missing import UnsyncedData, find_unsynced_data
@@ -139,7 +140,7 @@ def _sync_sweep(sweep: str, sweep_dir: Path, uri: str, write_pages: PageWriter |
 
 def list_trial_records(sweep_dir: Path) -> list[TrialRecord]:
     """The trials of the newest plan. Without a plan, as for `minrl train`, all trials in the folder."""
-    if (plan := read_plan(sweep_dir)) is not None:
+    if (plan := read_needed_plan(sweep_dir)) is not None:
         return [TrialRecord(sweep_dir / entry["directory"]) for entry in plan["trials"]]
     return [TrialRecord(path.parent) for path in sorted(sweep_dir.glob("[!.]*/trial.json"))]
 

@@ -57,16 +57,15 @@ def parse_program_config(content: Mapping[str, Any], folder: Path) -> ProgramCon
 
 
 def parse_command_settings(content: Mapping[str, Any]) -> dict[str, Any]:
-    """Parses `variants`, `overrides` and `axes` of a sweep file that was read as text (`read_yaml`).
+    """Parses `variants`, `overrides`, `axes` and `search` of a sweep file that was read as text (`read_yaml`).
 
     The variants' settings become overrides: ``[loss_type=grpo]``. All values keep their spelling.
     """
-    variants, axes = content["variants"], _null_to_none(content.get("axes"))
+    variants = content["variants"]
     if isinstance(variants, dict):
         variants = {label: _parse_settings(settings, f"variants.{label}") for label, settings in variants.items()}
-    if isinstance(axes, dict):
-        axes = _encode_axes(axes, "axes")
-    return {"variants": variants, "overrides": _parse_settings(content.get("overrides"), "overrides"), "axes": axes}
+    axes = {key: _encode_axes(_null_to_none(content.get(key)), key) for key in ("axes", "search")}
+    return {"variants": variants, "overrides": _parse_settings(content.get("overrides"), "overrides"), **axes}
 
 
 def _encode_axes(content: Any, key_path: str) -> Any:

@@ -245,7 +245,7 @@ def test_the_cached_ledger_sees_changes(begin: Callable[..., TrialRow], tmp_path
     ended = begin(LifecycleState.failed, reason="because")
     plan = read_plan(tmp_path / "small")
     assert plan is not None
-    look = CachedLedger(tmp_path / "small", plan["trials"])
+    look = CachedLedger(tmp_path / "small", plan)
     assert [row.state for row in look()] == [TrialState.failed, TrialState.planned]
     assert all(one is again for one, again in zip(look(), look(), strict=True)), "what does not run is not read again"
     now = time.time()
@@ -260,7 +260,7 @@ def test_a_display_asks_nothing_about_done_or_unstarted_trials(
     begin: Callable[..., TrialRow], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     done = begin(LifecycleState.done, step=50)
-    look = CachedLedger(tmp_path / "small", (read_plan(tmp_path / "small") or {})["trials"])
+    look = CachedLedger(tmp_path / "small", read_plan(tmp_path / "small"))
     assert [row.state for row in look()] == [TrialState.done, TrialState.planned]
     with monkeypatch.context() as patch:
         patch.setattr(os, "stat", None)
