@@ -6,8 +6,6 @@ from pathlib import Path
 from rich.console import Console
 
 from minrl.config.accelerators import MachineSpec, parse_machine
-from minrl.config.compose import config_to_dict
-from minrl.core.masking import find_secrets, mask_secrets
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
@@ -19,12 +17,18 @@ from minrl.sweeps.planning.estimate.machine_plan import (
     place_on_local_gpus,
     print_machine_plan,
 )
-from minrl.sweeps.planning.estimate.needs import describe_disk_needs, print_estimates, print_memory_needs, print_warning
+from minrl.sweeps.planning.estimate.needs import (
+    describe_disk_needs,
+    print_estimates,
+    print_memory_needs,
+    print_warning,
+)
 from minrl.sweeps.planning.estimate.totals import VariantsByEstimate, describe_gpu_cost
 from minrl.sweeps.planning.ledger import FINISHED_STATES
 from minrl.sweeps.planning.trials import (
     PlannedTrial,
     collect_base_model_configs,
+    estimate_needs,
     find_differing_settings,
 )
 from minrl.sweeps.progress.matrix import render_status_matrix
@@ -42,10 +46,9 @@ from minrl.sweeps.running.runner import Runner
 from minrl.sweeps.running.submission import Submission
 from minrl.sweeps.running.sweep_checks import find_machine_problems
 from minrl.sweeps.storage.bases import describe_base_models
-from minrl.sweeps.trainers.custom.commands import format_training_command
 from minrl.trainer.trial.forecast.estimate import TrialEstimate
 from minrl.trainer.trial.machine_needs import GPU_SIZE_TOPIC
-from minrl.trainer.trial.preflight import first_problem_and_prompt, longest_prompt_tokens
+from minrl.trainer.trial.preflight import longest_prompt_tokens
 
 
 class DryRunner(RayTuneRunner):
@@ -77,8 +80,8 @@ class DryRunner(RayTuneRunner):
         with warn_on_error("the description of the sweep"):
             title = f"{sweep.spec.name}: {pluralize(len(rows), 'trial')}, {format_state_counts(rows)}"
             console.print(title, style="bold")
-            scale = f"scale {sweep.spec.scale}" if sweep.spec.program is None else ""
-            description = "; ".join(filter(None, (report.description, scale)))
+            scale = sweep.spec.trainer.list_settings(sweep.trials[0].config).get("scale")
+            description = "; ".join(filter(None, (report.description, scale and f"scale {scale}")))
             bases = describe_base_models(collect_base_model_configs(sweep.trials), sweep.bases_dir)
             for line in filter(None, (*report.lines, description, bases)):
                 console.print(line, soft_wrap=True)
@@ -94,14 +97,17 @@ class DryRunner(RayTuneRunner):
 
         console, options, target_machine, details = self.console, self.options, self._machine, self._details
         trials, rows, to_run = sweep.trials, sweep.rows, sweep.to_train
-        has_custom_trainer = sweep.spec.program is not None
+        why_unknown = estimate_needs(trials).why_unknown
         if target_machine is None:
             for finding in find_machine_problems(sweep, options, longest_prompt_tokens):
                 if finding.topic != GPU_SIZE_TOPIC:  # the estimates report that
                     print_warning(f"not on this machine: {finding.text}" if finding.is_fatal else finding.text, console)
         needs: Mapping[TrialEstimate, Sequence[str]] = {}
-        with warn_on_error("the estimate of memory and disk space"):
-            needs = _print_resource_estimates(sweep, options, sweep.missing, target_machine, details, console)
+        if why_unknown:
+            console.print(why_unknown)
+        else:
+            with warn_on_error("the estimate of memory and disk space"):
+                needs = _print_resource_estimates(sweep, options, sweep.missing, target_machine, details, console)
         if to_run:
             with warn_on_error("the power estimate"):
                 if details:
@@ -115,50 +121,31 @@ class DryRunner(RayTuneRunner):
             with warn_on_error("the table of estimates"):
                 print_estimates(needs, console)
         with warn_on_error("the example of a trial"):
-            if has_custom_trainer:
-                _print_trial_command(next(iter(to_run), trials[0]), sweep.sweep_dir, console)
-            elif details:
-                _print_example_prompt(next(iter(to_run), trials[0]), console)
+            _print_example(next(iter(to_run), trials[0]), sweep.sweep_dir, details, console)
         if not details:
             with warn_on_error("the hint on --details"):
-                _print_details_hint(has_custom_trainer, bool(to_run) and has_enough_seeds(trials), console)
+                _print_details_hint(not why_unknown, bool(to_run) and has_enough_seeds(trials), console)
 
 
-def _print_details_hint(has_custom_trainer: bool, has_power_analysis: bool, console: Console) -> None:
+def _print_details_hint(has_estimates: bool, has_power_analysis: bool, console: Console) -> None:
     """Prints what --details adds for this sweep, unless it adds nothing."""
-    parts = [] if has_custom_trainer else ["memory and disk estimates", "an example prompt"]
+    parts = ["memory and disk estimates", "an example prompt"] if has_estimates else []
     if has_power_analysis:
         parts.append("the power analysis")
     if parts:
         console.print(f"--details adds: {', '.join(parts)}", soft_wrap=True)
 
 
-def _print_example_prompt(trial: PlannedTrial, console: Console) -> None:
-    """Prints one whole prompt as the model will see it, and its reference. Control characters are escaped."""
+def _print_example(trial: PlannedTrial, sweep_dir: Path, details: bool, console: Console) -> None:
+    """Line breaks would spoil a copy of it."""
     with use_kept_code(trial):
-        example = first_problem_and_prompt(trial.config)
-    if example is None:
-        return
-    problem, text = example
-    template_note = "as the model sees it"
-    if text is None:
-        template_note = "without the chat template, which is not available here"
-        text = "\n".join(f"{message['role']}: {message['content']}" for message in problem.messages)
-    console.out(
-        escape_unprintable(f"a prompt of {trial.identity.run_name}, {template_note}:"), style="italic", highlight=False
-    )
-    console.out(escape_unprintable(text, but="\n"), highlight=False)
-    if problem.answer:
-        console.out(escape_unprintable(f"its reference answer: {problem.answer}"), highlight=False)
-
-
-def _print_trial_command(trial: PlannedTrial, sweep_dir: Path, console: Console) -> None:
-    """Prints the command of one trial as the shell gets it, but without secrets. Line breaks would spoil a copy."""
-    identity = trial.identity
-    path = (sweep_dir / trial.directory).resolve()
-    console.out(f"{identity.run_name} runs in {trial.config.program.folder}:", style="italic")
-    command = format_training_command(trial.config, identity.variant, path)
-    console.out(mask_secrets(command, known=find_secrets(config_to_dict(trial.config))))
+        example = trial.trainer.describe_example(
+            trial.config, trial.identity, (sweep_dir / trial.directory).resolve(), details
+        )
+    if example is not None:
+        heading, text = example
+        console.out(escape_unprintable(f"{heading}:"), style="italic", highlight=False)
+        console.out(text, highlight=False)
 
 
 def _print_resource_estimates(
@@ -173,9 +160,6 @@ def _print_resource_estimates(
 
     It prints the memory of a trial and the disk space only with `details`, or for a named `machine`.
     """
-    if sweep.spec.program is not None:
-        console.print("the memory and time of a custom trainer are not known")
-        return {}
     trials, to_run = sweep.trials, sweep.to_train
     concurrency = options.concurrency or sweep.spec.concurrency
     if machine is not None:

@@ -18,7 +18,6 @@ def submit_to_ray(
     """Submits the sweep as a job of the cluster. Returns its exit code, or 0 if it still runs."""
     from minrl.sweeps.file.spec import find_sweep_file, load_spec
     from minrl.sweeps.ray_tune.clusters.jobs import connect_to_job_server, stream_job_logs, submit_job
-    from minrl.sweeps.trainers.custom.consent import ALLOW_COMMAND, confirm_command
 
     if not PurePosixPath(runs_dir).is_absolute():
         raise ConfigError(f"--runs-dir {runs_dir} is a path on the cluster's nodes: write it from /, as /shared/runs")
@@ -26,9 +25,9 @@ def submit_to_ray(
     spec = load_spec(path)
     options = [option for option in arguments if option != "--detach"]  # the cluster would end such a process
     wait = wait and "--detach" not in arguments
-    if spec.program is not None and not spec.is_built_in and ALLOW_COMMAND not in options:
-        confirm_command(spec)  # here, because the cluster has no terminal
-        options = [*options, ALLOW_COMMAND]
+    if not spec.is_built_in:  # here, because the cluster has no terminal
+        consent = spec.trainer.ask_consent(spec, None, is_given="--allow-command" in options)
+        options += [option for option in consent if option not in options]
     console, client = open_console(), connect_to_job_server(address)
     job = submit_job(client, spec, None if spec.is_built_in else path, runs_dir, options, requirements)
     console.print(f"{spec.name} runs at {address} as {job}", soft_wrap=True)

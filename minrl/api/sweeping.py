@@ -65,7 +65,6 @@ from minrl.sweeps.slurm.roles import JobRole, choose_job_role
 from minrl.sweeps.storage.objects import ObjectStorage
 from minrl.sweeps.storage.shared_folder import SharedFolder, open_shared_sweep_folder
 from minrl.sweeps.storage.slurm_jobs import JobCommand
-from minrl.sweeps.trainers.custom.consent import confirm_command, require_command_consent
 from minrl.trainer.recording.code_copies import hash_from_copy
 
 
@@ -222,13 +221,12 @@ class SweepRequest:
         return replace(self, follow=choice.sweep)
 
     def check_consent(self, submission: Submission) -> None:
-        """Raises `ConfigError` unless the command of a custom trainer may run."""
-        if submission.spec.program is None:
-            return
-        if submission.choices.resumes is None:
-            require_command_consent(submission.spec, submission.runs_dir, self.allow_command)
-        elif not self.allow_command and not submission.choices.trusts_resumed:
-            confirm_command(submission.spec)  # a consent in the runs folder may be someone else's, too
+        """Raises `ConfigError` unless the user trusts what the sweep runs."""
+        spec, choices = submission.spec, submission.choices
+        if choices.resumes is None:
+            spec.trainer.ask_consent(spec, submission.runs_dir, self.allow_command)
+        else:  # a consent in the runs folder may be someone else's, too
+            spec.trainer.ask_consent(spec, None, self.allow_command or choices.trusts_resumed)
 
     def confirm_training_again(self, submission: Submission) -> None:
         """Asks if the submission trains finished trials again. Raises `ConfigError` unless the answer is yes."""

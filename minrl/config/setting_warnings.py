@@ -2,7 +2,6 @@
 
 from minrl.config.backslashes import describe_literal_backslash
 from minrl.config.choices import Dtype, Reward
-from minrl.config.external_trainer import ProgramConfig
 from minrl.config.machine import describe_slow_bfloat16
 from minrl.config.reward_choice import needs_negative_rewards
 from minrl.config.schema import TrialConfig
@@ -11,9 +10,7 @@ NO_PENALTY = "with rewards of 1 and 0, Reinforce with a filter penalises no wron
 
 
 def list_setting_warnings(config: TrialConfig, trains_here: bool = True) -> list[str]:
-    """One line per warning. minrl's own settings do not apply to a custom trainer."""
-    if config.program.command is not None:
-        return _minimal_rl_warnings(config.program)
+    """One line per warning."""
     lines = [
         describe_slow_bfloat16(config) if trains_here else None,
         _sft_dtype_warning(config),
@@ -33,15 +30,6 @@ def _no_penalty_warning(config: TrialConfig) -> str | None:
     if needs_negative_rewards(algorithm) and algorithm.reward is Reward.zero_one:
         return f"{NO_PENALTY}: set algorithm.reward=pm1, as released/reinforce_rej_pm1 does"
     return None
-
-
-def _minimal_rl_warnings(program: ProgramConfig) -> list[str]:
-    """The warning `NO_PENALTY` for the sweep `minimal_rl` and its copies."""
-    text = " ".join([program.command or "", *program.values.values()])
-    is_released = "MINIMAL_RL" in text and program.values.get("estimator") == "reinforce_rej"
-    if is_released and "custom_reward_function" not in text:
-        return [f"{NO_PENALTY}: the variant reinforce_rej_pm1 of the built-in sweep minimal_rl has 1 and -1"]
-    return []
 
 
 def _sft_dtype_warning(config: TrialConfig) -> str | None:

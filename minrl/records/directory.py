@@ -62,6 +62,7 @@ STEP_DIRS = ("samples", "eval", GROUPS_DIR)  # these get files step_<k>.* during
 POLICIES_DIR = "policies"  # the folder of the policies that `trainer.keep_policy_every` keeps
 FINAL_DIR, AVERAGED_DIR = keys.FINAL_FOLDERS  # for the last weights, and for the averaged ones
 RESULT_FOLDERS = (*keys.FINAL_FOLDERS, *REPLACED_FOLDERS)  # all that belong to evaluation.json
+OUTPUT_DIR = "output"  # what a trainer writes in a layout of its own
 EVALUATING_DIR = "evaluating"
 AVERAGED_POLICY_DIR = f"{POLICIES_DIR}/averaged"  # the folder of the policy with these weights
 PROGRAM_KEY: Final = "program"

@@ -78,8 +78,8 @@ def select_in_existing_sweep(spec: SweepSpec, changes: SweepChanges, plan: Plan)
 
 def apply_sweep_changes(spec: SweepSpec, changes: SweepChanges) -> tuple[SweepSpec, list[str]]:
     """The changed sweep, and a note for everything else that had to change. Raises `ConfigError` for a mistake."""
-    if spec.program is not None and replace(changes, seeds=None, variants=()) != NO_CHANGES:
-        raise ConfigError(f"{spec.name} runs a custom trainer, so only --seeds and --variants apply: edit its file")
+    if replace(changes, seeds=None, variants=()) != NO_CHANGES:
+        spec.trainer.require_settings(spec, "this option", "only --seeds and --variants apply, so edit its file")
     scale, settings = _split_scale_from_settings(changes)
     notes: list[str] = []
     if changes.variants:

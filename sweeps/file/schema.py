@@ -1,17 +1,15 @@
 """The keys of a sweep file, and the forms of their values. `spec` checks what the values mean.
 
-The table in docs/reference/sweeps.md and the schema for editors are generated from `SWEEP_KEYS`.
+The table in docs/reference/sweeps.md and the schema for editors are generated from `list_sweep_keys`.
 """
-
-from typing import NamedTuple
 
 from minrl.core.schemas import DIALECT, Schema, mapping_with_keys
 from minrl.core.seeds import MAX_SEED
-from minrl.sweeps.grid.values import MAX_MAGNITUDE, MAX_RETRIES, MAX_TRIALS, SECONDS_PER_UNIT
+from minrl.sweeps.grid.keys import AMOUNT, TIME, SweepKey
+from minrl.sweeps.grid.values import MAX_RETRIES, MAX_TRIALS
+from minrl.sweeps.trainers.registry import TRAINERS
 
-_TEXT = {"title": "a text", "type": "string"}
 _SEED = {"type": "integer", "minimum": 0, "maximum": MAX_SEED}
-_AMOUNT = {"title": "a number from 0 on, e.g. 1.5", "type": "number", "minimum": 0, "maximum": MAX_MAGNITUDE}
 _OVERRIDES: Schema = {
     "title": "a list of overrides, e.g. [algorithm=grpo, optim.lr=1e-4]",
     "type": ["array", "null"],
@@ -22,11 +20,6 @@ _AXES: Schema = {
     "title": "a mapping of settings to lists of values",
     "type": ["object", "null"],
     "additionalProperties": _AXIS | {"type": ["array", "object"], "additionalProperties": _AXIS},
-}
-_TIME = mapping_with_keys(dict.fromkeys(SECONDS_PER_UNIT, _AMOUNT)) | {
-    "title": "a time",
-    "type": ["string", "object", "null"],
-    "pattern": r"^\S+ (h|min|s)$",
 }
 _PRICE_PATTERN = r"^\d{1,9}(\.\d{1,9})? ([^\W\d_]{1,9}|[$€£¥])$"
 _TAG = {"title": "a text in quotes", "type": ["string", "integer"]}  # YAML would turn 1.10 into 1.1, and no into False
@@ -44,13 +37,7 @@ _TUNING_KEYS: dict[str, Schema] = {
 }
 
 
-class SweepKey(NamedTuple):
-    example: str
-    text: str
-    schema: Schema
-
-
-SWEEP_KEYS = {
+_COMMON_KEYS = {
     "name": SweepKey("my_ablation", "Name of the sweep and of its folder.", {"title": "a label"}),
     "variants": SweepKey(
         "{grpo: [algorithm=grpo]}",
@@ -87,7 +74,7 @@ SWEEP_KEYS = {
         "Like `axes`, but values that lose [get no more seeds](sweeps.md#search-for-the-best-value).",
         _AXES,
     ),
-    "search_by": SweepKey("pass@k", "Metric that decides the search; default: the main result.", _TEXT),
+    "search_by": SweepKey("pass@k", "Metric that decides the search; default: the main result.", TEXT),
     "search_beyond": SweepKey(
         "1",
         "Most values that the search adds beyond each end of a list; default: 2.",
@@ -101,7 +88,7 @@ SWEEP_KEYS = {
     "resources": SweepKey(
         "{cpus: 1, gpus: 0}",
         "For each process of a trial; default: those of the scale.",
-        mapping_with_keys({"cpus": _AMOUNT, "gpus": _AMOUNT}) | {"title": "a mapping", "type": ["object", "null"]},
+        mapping_with_keys({"cpus": AMOUNT, "gpus": AMOUNT}) | {"title": "a mapping", "type": ["object", "null"]},
     ),
     "concurrency": SweepKey(
         "2",
@@ -119,11 +106,11 @@ SWEEP_KEYS = {
         "[stop rules](sweeps.md#stop-trials-early).",
         {"title": "a mapping of metrics to limits", "type": ["object", "null"]},
     ),
-    "budget": SweepKey("2 h", "Stops the sweep after this time. Run it again to resume.", _TIME),
+    "budget": SweepKey("2 h", "Stops the sweep after this time. Run it again to resume.", TIME),
     "grace": SweepKey(
         "90 s",
         "Time to finish the current steps after an interrupt; default: no limit, or 10 min with `minrl submit`.",
-        _TIME,
+        TIME,
     ),
     "retries": SweepKey(
         "3",
@@ -151,24 +138,6 @@ SWEEP_KEYS = {
         "What an MLflow server [also gets](mlflow.md#logs-and-code); default: neither.",
         {"title": "a list with logs, code or both", "type": ["array", "null"], "items": {"enum": ["logs", "code"]}},
     ),
-    "command": SweepKey(
-        "python train.py --seed {seed}", "Runs your trainer: [custom trainers](custom_trainers.md).", _TEXT
-    ),
-    "resume": SweepKey(
-        "python train.py --resume {dir}", "Command that continues an interrupted trial of your trainer.", _TEXT
-    ),
-    "metrics": SweepKey(
-        "trl",
-        "Logs of your trainer: `trl`, `verl`, `mlflow`, `tensorboard`, `wandb`, `jsonl` or `{jsonl: PATH}`.",
-        {"title": "the kind of logs"},
-    ),
-    "evaluate": SweepKey(
-        "lm_eval --output_path {results}",
-        "Command that [evaluates the model](custom_trainers.md#evaluate-the-model) after your trainer.",
-        _TEXT,
-    ),
-    "time_limit": SweepKey("12 h", "Stops your trainer after this time, and fails its trial.", _TIME),
-    "silence": SweepKey("30 min", "Restarts your trainer if it prints and logs nothing for this time.", _TIME),
     "tuned": SweepKey(
         "{over: {optim.lr_scale: [0.333, 1, 3]}, seeds: [1000, 1001]}",
         "Written by `minrl tune`: the values and seeds that it tried, their cost, and the variants that it tuned.",
@@ -177,21 +146,31 @@ SWEEP_KEYS = {
     ),
 }
 REQUIRED_KEYS = ("name", "variants", "seeds")
-_PROPERTIES = {
-    name: key.schema | {"title": f"{key.schema['title']}, e.g. {name}: {key.example}", "description": key.text}
-    for name, key in SWEEP_KEYS.items()
-}
-SWEEP_SCHEMA = mapping_with_keys(_PROPERTIES, REQUIRED_KEYS)
+
+
+def list_sweep_keys() -> dict[str, SweepKey]:
+    """The keys of all sweep files, and then those of single trainers."""
+    return _COMMON_KEYS | {name: key for trainer in TRAINERS.values() for name, key in trainer.keys.items()}
+
+
+def build_file_schema() -> Schema:
+    """The schema of a file whose settings are lists of overrides (`Trainer.read_settings`)."""
+    properties = {
+        name: key.schema | {"title": f"{key.schema['title']}, e.g. {name}: {key.example}", "description": key.text}
+        for name, key in list_sweep_keys().items()
+    }
+    return mapping_with_keys(properties, REQUIRED_KEYS)
 
 
 def build_sweep_schema() -> Schema:
-    """The schema for editors. With `command`, settings have further forms, which minrl converts before its check."""
-    settings = {name: _PROPERTIES[name] for name in ("variants", "overrides", "axes", "search")}
+    """The schema for editors. A key that chooses a trainer also leaves the form of the settings to it."""
+    schema = build_file_schema()
+    settings = {name: schema["properties"][name] for name in ("variants", "overrides", "axes", "search")}
     return {
         "$schema": DIALECT,
-        **SWEEP_SCHEMA,
+        **schema,
         "title": "A sweep file of minrl",
-        "properties": _PROPERTIES | {name: {"description": SWEEP_KEYS[name].text} for name in settings},
-        "if": {"required": ["command"]},
+        "properties": schema["properties"] | {name: {"description": _COMMON_KEYS[name].text} for name in settings},
+        "if": {"anyOf": [{"required": [key]} for key in TRAINERS]},
         "else": {"properties": settings},
     }

@@ -7,20 +7,18 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from minrl.config import ProgramConfig
 from minrl.config.compose import (
-    check_unquoted_value,
-    is_free_form,
     list_checker_task_overrides,
-    override_key,
 )
 from minrl.config.model import parse_variant_at_step
 from minrl.core.encodings import decode_text
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import parse_user_path
 from minrl.core.schemas import check_schema
-from minrl.core.values import UnquotedScalar, read_yaml
+from minrl.core.values import read_yaml
 from minrl.records.plan import PlannedSearch
-from minrl.sweeps.file.schema import SWEEP_SCHEMA
+from minrl.sweeps.file.schema import build_file_schema
 from minrl.sweeps.file.search_keys import merge_axes, parse_search
 from minrl.sweeps.grid.overrides import decode_axis_value, encode_axis_value
 from minrl.sweeps.grid.sweep_grid import SIDE_STUDIES_DIR, SPECS_DIR, Axes, Scalar, SweepGrid, find_code_folder
@@ -36,9 +34,8 @@ from minrl.sweeps.grid.values import (
     parse_tags,
     parse_tuning_record,
 )
-from minrl.sweeps.trainers.custom.file_keys import parse_command_settings, parse_program_config
 from minrl.sweeps.trainers.interface import Trainer
-from minrl.sweeps.trainers.registry import get_trainer
+from minrl.sweeps.trainers.registry import BUILT_IN, choose_trainer, reject_keys_of_other_trainers
 from minrl.trainer.custom_code.loading import find_module_file, split_function_names
 
 STARTER_SWEEPS = ("demo", "quickstart", "dapo_parts", "ablations_asdiv", "paper_small")  # those that a new user needs
@@ -88,10 +85,11 @@ class SweepSpec(SweepGrid):
     upload: tuple[str, ...] = field(default=(), kw_only=True)
     evaluations: Mapping[str, tuple[str, ...]] = field(default_factory=dict, kw_only=True)
     edit_notes: tuple[str, ...] = field(default=(), kw_only=True)
+    trainer: Trainer = field(default=BUILT_IN, kw_only=True)
 
     @property
-    def trainer(self) -> Trainer:
-        return get_trainer(self.program)
+    def program(self) -> ProgramConfig | None:
+        return getattr(self.trainer, "program", None)
 
     def axes_to_dict(self) -> dict[str, Any]:
         """The key ``axes``, as the sweep file and plan.json store it."""
@@ -166,10 +164,8 @@ def list_built_in_modules(spec: SweepSpec) -> list[Path]:
     if not spec.is_built_in:
         return []
     modules = {find_module_file(name.partition(":")[0], SPECS_DIR) for name in spec.code_names}
-    if spec.program is not None:
-        values = itertools.chain.from_iterable(spec.variants.values())
-        words = re.split(r"[\s=]", " ".join([str(spec.program.command), *values]))
-        modules.update(file for file in SPECS_DIR.glob("*.py") if file.name in words)
+    words = re.findall(r"[\w./-]+", str(read_yaml(Path(spec.source))).replace("\\n", " "))
+    modules.update(file for file in SPECS_DIR.glob("*.py") if file.name in words)
     return sorted(file for file in modules if file is not None)
 
 
@@ -200,33 +196,8 @@ def find_sweep_file(name: str) -> Path:
 def load_spec(path: Path) -> SweepSpec:
     """The checked content of a sweep file. Raises `ConfigError` with one line that names the file and the key."""
     spec = parse_spec(read_yaml(path), str(path))
-    if spec.program is None:
-        _check_unquoted_axis_values(spec, path)
-        _check_no_cut_text(spec, path)
+    spec.trainer.check_file(spec, path)
     return replace(spec, about=read_sweep_description(path))
-
-
-def _check_unquoted_axis_values(spec: SweepSpec, path: Path) -> None:
-    """Only the file shows which texts on an axis have quotes."""
-    if not spec.all_axes:
-        return
-    for section, content in read_yaml(path, as_text=True).items():
-        if section not in ("axes", "search") or not isinstance(content, dict):
-            continue
-        axes = (entry.items() if isinstance(entry, dict) else [(key, entry)] for key, entry in content.items())
-        for key, values in itertools.chain.from_iterable(axes):
-            for value in itertools.chain.from_iterable(item if isinstance(item, list) else [item] for item in values):
-                if isinstance(value, UnquotedScalar):
-                    check_unquoted_value(key, value, f"{path}: {section}.{key}")
-
-
-def _check_no_cut_text(spec: SweepSpec, path: Path) -> None:
-    """YAML reads ``####`` as the start of a comment, but in a prompt it is GSM8K's marker of the answer."""
-    text = decode_text(path.read_bytes())
-    for override in itertools.chain(spec.overrides, *spec.variants.values()):
-        key = override_key(override)
-        if is_free_form(key) and override[-1] not in "'\"" and re.search(rf"{re.escape(override)}[ \t]+###", text):
-            raise ConfigError(f"{path}: a comment begins at ### and cuts off {key}. Put the whole setting in quotes")
 
 
 def parse_spec(content: Any, source: str) -> SweepSpec:
@@ -238,10 +209,11 @@ def parse_spec(content: Any, source: str) -> SweepSpec:
 
 
 def _build_spec(content: Any, source: str) -> SweepSpec:
-    if isinstance(content, dict) and {"command", "variants"} <= content.keys():
-        content = {**content, **parse_command_settings(read_yaml(Path(source), as_text=True))}
-    check_schema(content, SWEEP_SCHEMA)
-    program = parse_program_config(content, find_code_folder(Path(source)))
+    trainer_type = choose_trainer(content if isinstance(content, dict) else {})
+    content = trainer_type.read_settings(content, Path(source))
+    check_schema(content, build_file_schema())
+    reject_keys_of_other_trainers(content)
+    trainer = trainer_type.from_file(content, find_code_folder(Path(source)))
     spec = SweepSpec(
         source=source,
         name=parse_sweep_name(content["name"]),
@@ -262,7 +234,7 @@ def _build_spec(content: Any, source: str) -> SweepSpec:
         priority=_parse_priority(content.get("priority"), content["variants"]),
         price=parse_price(content.get("price")),
         notify=content.get("notify"),
-        program=program,
+        trainer=trainer,
         tags=parse_tags(content.get("tags")),
         upload=tuple(content.get("upload") or ()),
         tuned=parse_tuning_record(content.get("tuned")),

@@ -12,6 +12,7 @@ from minrl.config.bare_words import BARE_WORDS
 from minrl.core.errors import ConfigError
 from minrl.core.outputs import write_output
 from minrl.core.values import read_yaml
+from minrl.sweeps.file.schema import list_sweep_keys
 from minrl.sweeps.file.spec import SweepSpec, list_built_in_modules
 
 GENERATED_FILE_SUFFIX = "_from_command.yaml"
@@ -25,7 +26,6 @@ KEY_COMMENTS = {
     "search": "Each variant gets its best value. Values that lose get no more seeds.",
     "evaluations": "Further evaluations of the saved models, by name.",
     "seeds": "Each variant runs once with each seed. You can add seeds later: finished trials are kept.",
-    "command": "The command of one trial. See docs/reference/custom_trainers.md (`minrl init docs`).",
 }
 _TOP_LEVEL_KEY = re.compile(r"([a-z_]+):")
 _INLINE_OVERRIDES = re.compile(r"^overrides: \[.*\](?P<comment>.*)", re.MULTILINE)
@@ -52,21 +52,25 @@ def format_commented_sweep(
         heading = _format_comment(original.about)
     for key, value in _find_changed_keys(original, spec).items():
         blocks[key] = "" if value is None else _format_yaml_block(key, value)
-    if spec.program is None:
+    if override_comments or blocks.get("overrides"):
         blocks["overrides"] = _format_overrides_as_lines(blocks.get("overrides", ""), spec.overrides)
         blocks["overrides"] += "".join(f"  # {comment}\n" for comment in override_comments)
     leading_keys = [key for key in ("name", "scale", "overrides") if key in blocks]
     parts = [heading + "".join(_format_comment(f"Note: {note}.") for note in notes)]
     for key in dict.fromkeys([*leading_keys, *blocks]):
         if blocks[key]:
-            parts.append(_format_comment(KEY_COMMENTS.get(key, "")) + blocks[key])
+            parts.append(_format_key_comment(key) + blocks[key])
     return "\n".join(parts)
 
 
 def format_sweep_content(content: Mapping[str, Any], heading: str) -> str:
     """A sweep file with these keys, each under its comment."""
-    blocks = [_format_comment(KEY_COMMENTS.get(key, "")) + _format_yaml_block(key, content[key]) for key in content]
+    blocks = [_format_key_comment(key) + _format_yaml_block(key, content[key]) for key in content]
     return "\n".join([_format_comment(heading), *blocks])
+
+
+def _format_key_comment(key: str) -> str:
+    return _format_comment(KEY_COMMENTS.get(key) or list_sweep_keys()[key].comment)
 
 
 def format_inactive_override(override: str, meaning: str) -> str:

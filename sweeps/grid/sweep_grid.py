@@ -11,7 +11,8 @@ from minrl.config.compose import (
     has_reward_function,
     list_checker_task_overrides,
 )
-from minrl.config.external_trainer import ProgramConfig
+from minrl.core.errors import ConfigError
+from minrl.core.masking import mask_secrets
 from minrl.sweeps.grid.overrides import format_override
 from minrl.sweeps.grid.values import (
     StopRules,
@@ -32,7 +33,6 @@ class SweepGrid:
     axes: the values of each dotted key. own_axes: those of single variants, which replace the shared values.
     resources: the cpus and gpus that the file sets.
     allowed_code: modules that the command line allows the file to use, wherever they are. Not part of the file.
-    program: the values of the trainer's own keys, if it has any.
     """
 
     source: str
@@ -46,7 +46,6 @@ class SweepGrid:
     resources: Mapping[str, float] = field(default_factory=dict)
     stop: StopRules = field(default_factory=StopRules, kw_only=True)
     allowed_code: tuple[str, ...] = field(default=(), kw_only=True)
-    program: ProgramConfig | None = field(default=None, kw_only=True)
     is_tuning: bool = field(default=False, kw_only=True)  # the axes are the grid of `minrl tune`
 
     @property
@@ -71,8 +70,16 @@ class SweepGrid:
         return merged
 
     def get_variant_axes(self, variant: str) -> Axes:
-        """The shared axes and the variant's own. `sweeps.planning.axes` leaves out those that it does not use."""
+        """The shared axes and the variant's own. Its trainer may leave out those that it does not use."""
         return {**self.axes, **self.own_axes.get(variant, {})}
+
+    def reject_replaced_setting(self, override: str, axis: str) -> None:
+        """Raises `ConfigError`, because this axis would replace a variant's setting. Tuning does so on purpose."""
+        if not self.is_tuning:
+            raise ConfigError(
+                f"the axis {axis} would replace its {mask_secrets(override)}. Remove it from the variant. To keep "
+                f"it, give the axis only to other variants: axes: {{VARIANT: {{{axis}: [...]}}}}"
+            )
 
     def list_trial_overrides(self, variant: str, axes: Mapping[str, Scalar]) -> list[str]:
         """The overrides of a variant at these values of the axes, for minrl's trainer. Later ones win."""

@@ -10,7 +10,6 @@ from rich.console import Console
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import parse_user_path
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.trials import list_task_configs
 from minrl.trainer.custom_code.task_loading import data_path_parameters, data_paths
 from minrl.trainer.data.prepare.display import describe_split, prepare_with_progress
 from minrl.trainer.data.prepare.prepare import PrepareRequest, find_columns
@@ -87,10 +86,8 @@ def prepare_sweep_datasets(spec: SweepSpec, options: DataOptions, console: Conso
 
 def _list_sweep_datasets(spec: SweepSpec) -> list[RequiredDataset]:
     """The sets of all tasks. A training set that several share excludes the held-out sets of all."""
-    if spec.program is not None:
-        return []
     datasets: dict[Path, RequiredDataset] = {}
-    for task in list_task_configs(spec):
+    for task in {repr(config.task): config.task for config in spec.trainer.iter_unchecked_configs(spec)}.values():
         for dataset in list_required_datasets(task):
             first = datasets.setdefault(dataset.folder, dataset)
             if (first.source, first.split) != (dataset.source, dataset.split):

@@ -17,10 +17,8 @@ def describe_sparse_evaluations(trials: Sequence[PlannedTrial], started: Collect
 
     started: the ids of trials that have begun, whose early evaluations no setting can change.
     """
-    built_in_trials = [
-        trial for trial in trials if trial.config.program.command is None and not trial.config.evaluation.tuning
-    ]
-    responses = [_count_responses(trial.config) for trial in built_in_trials]
+    compared = [trial for trial in trials if not trial.config.evaluation.tuning]
+    responses = [_count_responses(trial.config) for trial in compared]
     min_responses = min(responses, default=0)
     if not 0 < min_responses < max(responses, default=0):
         return
@@ -29,7 +27,7 @@ def describe_sparse_evaluations(trials: Sequence[PlannedTrial], started: Collect
 
     ratios: dict[str, float] = {}
     intervals = []
-    for trial, count in zip(built_in_trials, responses, strict=True):
+    for trial, count in zip(compared, responses, strict=True):
         ratio, steps = count / min_responses, trial.config.trainer.steps
         max_interval = MAX_EVALUATION_GAP * steps / ratio
         interval = math.ceil(trial.config.evaluation.every / (2 if list_early_steps(trial.config) else 1))

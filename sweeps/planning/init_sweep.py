@@ -22,7 +22,7 @@ from minrl.sweeps.planning.estimate.needs import print_warning
 from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, forecast_sweep_totals
 from minrl.sweeps.planning.main_settings import describe_main_settings
 from minrl.sweeps.planning.seed_budget import fit_seeds_to_budget
-from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials
+from minrl.sweeps.planning.trials import PlannedTrial, estimate_needs, expand_to_trials
 from minrl.trainer.custom_code.loading import forget_code_folder
 from minrl.trainer.data.prepare.required_datasets import list_required_datasets
 from minrl.trainer.recording.input_hashes import clear_code_caches
@@ -133,8 +133,8 @@ def _print_claims_command(sweep: str, built_in: str, console: Console) -> None:
 
 
 def _print_cost(spec: SweepSpec, trials: Sequence[PlannedTrial], console: Console) -> None:
-    if spec.program is not None:
-        console.print("the memory and time of a custom trainer are not known")
+    if why_unknown := estimate_needs(trials).why_unknown:
+        console.print(why_unknown)
         return
     totals = forecast_sweep_totals(trials)
     if totals.seconds is None:
@@ -160,9 +160,9 @@ def _print_next_commands(
 ) -> None:
     quoted = shlex.quote(str(file))
     commands = []
-    if spec.program is None:
-        if any(list_required_datasets(trial.config.task) for trial in trials):
-            commands.append(f"minrl data prepare {quoted}")
+    if any(list_required_datasets(trial.config.task) for trial in trials):
+        commands.append(f"minrl data prepare {quoted}")
+    if "trainer.steps" in spec.trainer.list_settings(trials[0].config):  # a rehearsal shortens the trials
         commands.append(f"minrl sweep {quoted} --rehearse")
     if pilot_file is not None:
         commands.append(f"minrl sweep {shlex.quote(str(pilot_file))}")

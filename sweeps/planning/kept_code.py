@@ -11,7 +11,6 @@ from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import read_trial_rows
 from minrl.sweeps.planning.submissions import SubmissionRecord, get_submission_file, is_own_submission, load_code
 from minrl.sweeps.planning.trials import read_plan
-from minrl.sweeps.trainers.custom.commands import prefix_program_settings
 
 
 @dataclass(frozen=True)
@@ -67,7 +66,7 @@ def _find_submitted_label(spec: SweepSpec, variant: str, submitted: Mapping[str,
     """The variant's label in a submission. It was renamed if a label that is gone had the same settings."""
     if variant in submitted:
         return variant
-    settings = prefix_program_settings(spec.program, spec.variants[variant])
+    settings = [spec.trainer.setting_prefix + override for override in spec.variants[variant]]
     return next((label for label in submitted if label not in spec.variants and submitted[label] == settings), None)
 
 

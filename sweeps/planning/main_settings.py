@@ -26,8 +26,8 @@ MAIN_SETTINGS = {
 
 
 def describe_main_settings(spec: SweepSpec, trials: Sequence[PlannedTrial]) -> list[str]:
-    """The comments for the end of `overrides`, without their ``#``. A custom trainer has none of these settings."""
-    if spec.program is not None:
+    """The comments for the end of `overrides`, without their ``#``."""
+    if "trainer.steps" not in spec.trainer.list_settings(trials[0].config):
         return []
     configs = [flatten_config(trial.config) for trial in trials if trial.identity.seed == spec.seeds[0]]
     shown_keys = set(map(override_key, spec.overrides))

@@ -7,9 +7,11 @@ from typing import Any
 
 from minrl.config import TrialConfig
 from minrl.config.compose import config_from_dict, config_to_dict
-from minrl.records.plan import PlanSettings
+from minrl.records.plan import Plan, PlanSettings
 from minrl.sweeps.planning.submissions import SubmissionRecord
 from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.sweeps.trainers.interface import Trainer
+from minrl.sweeps.trainers.registry import BUILT_IN, get_trial_trainer
 
 
 def build_plan_settings(trials: Sequence[PlannedTrial]) -> PlanSettings:
@@ -36,6 +38,12 @@ def read_planned_configs(plan: Mapping[str, Any]) -> dict[str, TrialConfig]:
     cells = {cell: config_from_dict(content) for cell, content in read_cell_settings(plan).items()}
     entries = plan["trials"] if cells else ()
     return {entry["directory"]: cells[make_cell_key(entry["variant"], entry["axes"])] for entry in entries}
+
+
+def read_planned_trainer(plan: Plan) -> Trainer:
+    """The trainer that the sweep's file had chosen. The plans of early releases have no settings."""
+    cells = read_cell_settings(plan).values()
+    return next((get_trial_trainer(config_from_dict(content)) for content in cells), BUILT_IN)
 
 
 def with_seeds(config: TrialConfig, seed: int, base_seed: int) -> TrialConfig:

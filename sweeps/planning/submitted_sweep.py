@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from minrl.config import TrialConfig
 from minrl.config.trunks import ForkPlan, list_trunks_recursively
 from minrl.core.code_copy import CodeCopy, differs_from_file, read_from_copy
 from minrl.core.errors import ConfigError, DamagedError
@@ -16,7 +17,7 @@ from minrl.records.directory import TrialIdentity
 from minrl.records.plan import EMPTY_PLAN, Scheduling
 from minrl.sweeps.file.changes import ALL_TRIALS, NO_CHANGES, SweepChanges, TrialSelection, select_variants
 from minrl.sweeps.file.spec import SweepSpec, list_built_in_files, load_spec
-from minrl.sweeps.grid.sweep_grid import SPECS_DIR
+from minrl.sweeps.grid.sweep_grid import SPECS_DIR, find_code_folder
 from minrl.sweeps.grid.values import parse_tuning_record
 from minrl.sweeps.planning.evaluations import list_evaluated_configs, read_planned_evaluations
 from minrl.sweeps.planning.kept_code import list_unallowed_files
@@ -30,6 +31,7 @@ from minrl.sweeps.planning.submissions import (
     read_submission,
 )
 from minrl.sweeps.planning.trials import PlannedTrial, read_plan
+from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.custom_code.permission import (
     ALLOW_CODE_OPTION,
@@ -96,12 +98,13 @@ def rebuild_submitted_spec(record: SubmissionRecord, runs_dir: Path) -> SweepSpe
     """The sweep as it was submitted. Raises `ConfigError` if it needs its project, and that is not found."""
     plan = record.plan
     source = find_submitted_file(record, runs_dir)
-    program = next(iter(read_planned_configs(plan).values())).program
+    config = _move_to_folder(next(iter(read_planned_configs(plan).values())), find_code_folder(source))
+    trainer = get_trial_trainer(config)
     spec = SweepSpec(
         source=str(source),
         name=plan["name"],
         variants={
-            label: tuple(setting.removeprefix("program.values.") for setting in settings)
+            label: tuple(setting.removeprefix(trainer.setting_prefix) for setting in settings)
             for label, settings in plan["variants"].items()
         },
         seeds=tuple(plan["seeds"]),
@@ -114,9 +117,8 @@ def rebuild_submitted_spec(record: SubmissionRecord, runs_dir: Path) -> SweepSpe
         tags=plan.get("tags", {}),
         evaluations={name: planned.settings for name, planned in read_planned_evaluations(plan).items()},
         upload=tuple(plan.get("upload", ())),
+        trainer=trainer,
     ).with_axes(plan["axes"])
-    if program.command:
-        spec = replace(spec, program=replace(program, folder=str(spec.folder), values={}))
     with suppress(ConfigError, OSError):  # the present branch may have another file, or none
         if (present := load_spec(source)).name == spec.name:  # earlier releases did not record the scheduling
             spec = replace(spec, notify=present.notify, price=present.price)
@@ -173,11 +175,10 @@ def load_submitted_trials(record: SubmissionRecord, sweep_dir: Path, folder: Pat
         entry, submitted = record.entries[name], record.trials[name]
         if repr(submitted.code) not in copies:
             copies[repr(submitted.code)] = load_code(sweep_dir, submitted.code, folder)
-        program = replace(config.program, folder=str(folder)) if config.program.command else config.program
         own_forks, other_forks = submitted.forks
         trial = PlannedTrial(
             TrialIdentity(record.plan["name"], entry["variant"], entry["seed"], entry["trial_id"], entry["axes"]),
-            with_seeds(replace(config, program=program), entry["seed"], submitted.base_seed),
+            with_seeds(_move_to_folder(config, folder), entry["seed"], submitted.base_seed),
             submitted.base,
             forks=ForkPlan(tuple(own_forks), tuple((label, tuple(steps)) for label, steps in other_forks)),
             code=copies[repr(submitted.code)],
@@ -188,6 +189,10 @@ def load_submitted_trials(record: SubmissionRecord, sweep_dir: Path, folder: Pat
         )
         trials.append(trial)
     return trials
+
+
+def _move_to_folder(config: TrialConfig, folder: Path) -> TrialConfig:
+    return get_trial_trainer(config).move_to_folder(config, folder)
 
 
 def plan_resumed_trials(

@@ -3,28 +3,24 @@
 Trials are ordered by seed, so that a sweep that stops halfway has all variants for its first seeds.
 """
 
-import itertools
 import math
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property, partial
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from minrl.config import ProgramConfig, TaskConfig, TrialConfig, needs_base_training
-from minrl.config.compose import compose, compose_for_seeds, flatten_config
-from minrl.config.preset_files import precompose_algorithms
+from minrl.config import TrialConfig, needs_base_training
+from minrl.config.compose import flatten_config
 from minrl.config.run_names import RunDescription, format_run_descriptions
 from minrl.config.schema import START_FROM_KEY, TRUNKS_KEY, find_trunk_references
 from minrl.config.trunks import NO_FORKS, ForkPlan, embed_trunk_configs, is_inherited_from_trunk
-from minrl.config.unused_settings import find_unused_axes, reject_unused_overrides, warn_unused_in_all
 from minrl.core.code_copy import CodeCopy, read_from_copy
-from minrl.core.errors import ConfigError, MissingError, did_you_mean
+from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import RUNS_FORMAT_VERSION
-from minrl.core.masking import MASK, find_secrets, is_masked, mask_secrets
-from minrl.core.values import format_scalar
+from minrl.core.masking import MASK, find_secrets, is_masked
 from minrl.records.directory import TrialIdentity
 from minrl.records.plan import EMPTY_PLAN, Plan, PlanEntry
 from minrl.records.plan import PLAN_FILE as PLAN_FILE
@@ -32,24 +28,19 @@ from minrl.records.plan import read_plan as read_plan
 from minrl.records.plan import write_plan as write_plan
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.grid.overrides import format_override as format_override
-from minrl.sweeps.grid.sweep_grid import Scalar
 from minrl.sweeps.grid.values import MAX_TRIALS
-from minrl.sweeps.planning.axes import list_axis_values
 from minrl.sweeps.planning.shared_evaluation import (
     check_shared_evaluation_limits,
     choose_evaluation_temperature,
     with_evaluation_temperature,
 )
-from minrl.sweeps.planning.variant_conflicts import check_axes_keep_own_settings, check_presets_kept
 from minrl.sweeps.trainers.custom import commands as external
-from minrl.sweeps.trainers.custom.file_keys import format_command_setting
-from minrl.sweeps.trainers.interface import Trainer
-from minrl.sweeps.trainers.registry import get_trial_trainer
-from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
+from minrl.sweeps.trainers.interface import GridCell, Trainer
+from minrl.sweeps.trainers.needs import Needs
+from minrl.sweeps.trainers.registry import estimate_config_needs, get_trial_trainer
 from minrl.trainer.evaluation.named import NamedEvaluation
-from minrl.trainer.recording.recipes import Recipe, SettingRules, build_recipe
+from minrl.trainer.recording.recipes import Recipe, SettingRules
 from minrl.trainer.recording.trial_ids import base_model_hash, name_trial
-from minrl.trainer.trial.preflight import describe_planned_run, make_preflight_checks
 
 
 @dataclass(frozen=True)
@@ -113,22 +104,6 @@ def with_recipe(trial: PlannedTrial, recipe: Recipe) -> PlannedTrial:
     return replace(named, config=config, base=base_model_hash(config), inputs=recipe.inputs, rules=recipe.rules)
 
 
-@dataclass(frozen=True)
-class _GridCellConfigs:
-    """A variant at one value of each axis, with the configuration of each seed. settings: those of a custom trainer."""
-
-    variant: str
-    axes: Mapping[str, Scalar]
-    configs: Mapping[int, TrialConfig]
-    settings: Sequence[str] = ()
-    forks: ForkPlan = NO_FORKS
-
-    @cached_property
-    def first_recipe(self) -> Recipe:
-        """With minrl's trainer, the recipes of the other seeds differ only in the configuration."""
-        return build_recipe(next(iter(self.configs.values())))
-
-
 def expand_to_trials(
     spec: SweepSpec, seeds: Iterable[int] | None = None, missing: list[str] | None = None, runs_dir: Path | None = None
 ) -> list[PlannedTrial]:
@@ -150,29 +125,28 @@ def expand_to_trials(
         raise ConfigError(
             f"{spec.source}: these are {num_trials:,} trials, and a sweep has {MAX_TRIALS:,} at most: split it"
         )
-    cells = _collect_distinct_cells(spec, _build_grid_cells(spec, trial_seeds, missing, runs_dir))
-    if spec.program is None:
-        cells = _evaluate_alike(spec, cells)
-    cells = _resolve_variant_references(spec, cells)
-    trials = [_build_trial(spec, cell, seed) for seed in trial_seeds for cell in cells]
+    cells = _collect_distinct_cells(spec, spec.trainer.build_cells(spec, trial_seeds, missing, runs_dir))
+    cells = _resolve_variant_references(spec, _evaluate_alike(spec, cells))
+    by_cell = [_build_trials(spec, cell) for cell in cells]
+    trials = [by_seed[seed] for seed in trial_seeds for by_seed in by_cell]
     _reject_equal_trials(spec, trials)
     return trials
 
 
-def _collect_distinct_cells(spec: SweepSpec, cells: Iterable[_GridCellConfigs]) -> list[_GridCellConfigs]:
+def _collect_distinct_cells(spec: SweepSpec, cells: Iterable[GridCell]) -> list[GridCell]:
     """Rejects repeated settings at once, because composing and hashing all other variants can take many seconds."""
     collected = []
-    by_settings: dict[str, _GridCellConfigs] = {}
+    by_settings: dict[str, GridCell] = {}
     for cell in cells:
         seed, config = next(iter(cell.configs.items()))
         first = by_settings.setdefault(repr(config), cell)
         if first is not cell and not find_trunk_references(config):  # with a trunk or teacher, it has no id yet
-            _reject_equal_trials(spec, [_build_trial(spec, first, seed), _build_trial(spec, cell, seed)])
+            _reject_equal_trials(spec, [_build_trials(spec, first)[seed], _build_trials(spec, cell)[seed]])
         collected.append(cell)
     return collected
 
 
-def _evaluate_alike(spec: SweepSpec, cells: list[_GridCellConfigs]) -> list[_GridCellConfigs]:
+def _evaluate_alike(spec: SweepSpec, cells: list[GridCell]) -> list[GridCell]:
     configs = [next(iter(cell.configs.values())) for cell in cells]
     first_configs: dict[str, TrialConfig] = {}
     for cell, config in zip(cells, configs, strict=True):
@@ -199,27 +173,15 @@ def _reject_equal_trials(spec: SweepSpec, trials: Iterable[PlannedTrial]) -> Non
             advice = "change what it overrides"
             if find_secrets(flatten_config(first.config)) != find_secrets(flatten_config(trial.config)):
                 advice = "change more than a secret such as api_key"
-            elif first.config.program.values != trial.config.program.values:
+            elif (
+                spec.trainer.list_settings(first.config) != spec.trainer.list_settings(trial.config)
+                and first.rules.numbers
+            ):
                 advice = "write their numbers in quotes"
             raise ConfigError(
                 f"{spec.source}: {first.identity.run_name} and {trial.identity.run_name} are the same trial "
                 f"(equal configurations): remove one, or {advice}"
             )
-
-
-def list_task_configs(spec: SweepSpec) -> list[TaskConfig]:
-    """The different tasks of a sweep. Unlike `expand_to_trials`, this needs neither their data nor the model."""
-    tasks: list[TaskConfig] = []
-    for variant, grid in list_axis_values(spec).items():
-        for axes in grid:
-            try:
-                task = compose(spec.list_trial_overrides(variant, axes)).task
-                check_task_code_allowed(task, spec.allowed_code, spec.folder)
-            except ConfigError as error:
-                raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
-            if task not in tasks:
-                tasks.append(task)
-    return tasks
 
 
 def sort_by_priority(spec: SweepSpec, trials: Iterable[PlannedTrial]) -> list[PlannedTrial]:
@@ -228,43 +190,7 @@ def sort_by_priority(spec: SweepSpec, trials: Iterable[PlannedTrial]) -> list[Pl
     return sorted(trials, key=lambda trial: priorities.get(trial.identity.variant, len(priorities)))
 
 
-def _build_grid_cells(
-    spec: SweepSpec, seeds: Sequence[int], missing: list[str] | None, runs_dir: Path | None
-) -> Iterator[_GridCellConfigs]:
-    """For each variant and combination of axis values, the configuration of each seed."""
-    if spec.program is not None:
-        settings = [*spec.resource_overrides, *(["evaluation.tuning=true"] if spec.is_tuning else [])]
-        yield from _build_custom_trainer_cells(spec, spec.program, settings, seeds, runs_dir)
-        return
-    trial_checks = make_preflight_checks()  # of models, packages and tasks
-    precompose_algorithms(
-        override.removeprefix("algorithm=") for overrides in spec.variants.values() for override in overrides
-    )
-    by_variant: dict[str, list[TrialConfig]] = defaultdict(list)
-    for variant, grid in list_axis_values(spec).items():
-        for axes in grid:
-            try:
-                configs = compose_for_seeds(spec.list_trial_overrides(variant, axes), seeds)
-                config = configs[seeds[0]]  # seeds differ in nothing that is checked
-                check_axes_keep_own_settings(spec, variant)
-                check_presets_kept(spec, variant, axes, config)
-                # An axis that nothing reads would change nothing.
-                reject_unused_overrides(list(axes), find_unused_axes(config))
-                _check_or_collect_missing(
-                    partial(check_task_code_allowed, config.task, spec.allowed_code, spec.folder), missing
-                )
-                check_algorithm_code_allowed(config, spec.allowed_code, spec.folder)
-                for check in trial_checks:
-                    _check_or_collect_missing(partial(check, config), missing)
-            except ConfigError as error:
-                raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
-            by_variant[variant].append(config)
-            yield _GridCellConfigs(variant, axes, configs)
-        warn_unused_in_all([*spec.variants[variant], *spec.own_axes.get(variant, ())], by_variant[variant])
-    warn_unused_in_all([*spec.overrides, *spec.axes], list(itertools.chain(*by_variant.values())))
-
-
-def _resolve_variant_references(spec: SweepSpec, cells: list[_GridCellConfigs]) -> list[_GridCellConfigs]:
+def _resolve_variant_references(spec: SweepSpec, cells: list[GridCell]) -> list[GridCell]:
     """Resolves ``VARIANT@STEP`` to that variant at the same seed and the same values of the axes.
 
     While a sweep is tuned, it means that variant at its `held` values.
@@ -274,7 +200,7 @@ def _resolve_variant_references(spec: SweepSpec, cells: list[_GridCellConfigs]) 
     cells_by_key = {(cell.variant, repr(cell.axes)): cell for cell in cells}
     fork_steps: dict[tuple[str, str], set[int]] = defaultdict(set)
 
-    def find_trunk_key(label: str, cell: _GridCellConfigs) -> tuple[str, str] | None:
+    def find_trunk_key(label: str, cell: GridCell) -> tuple[str, str] | None:
         config = next(iter(cell.configs.values()))
         held = spec.held.get(label, {})
         inherited = list_inherited_axes(config, label, cell.axes)
@@ -284,7 +210,7 @@ def _resolve_variant_references(spec: SweepSpec, cells: list[_GridCellConfigs]) 
         matching = [other for other in options if other.axes.items() <= wanted.items()] or options
         return (label, repr(matching[0].axes)) if len(matching) == 1 else None
 
-    def require_trunk_key(label: str, cell: _GridCellConfigs) -> tuple[str, str]:
+    def require_trunk_key(label: str, cell: GridCell) -> tuple[str, str]:
         if label not in spec.variants:
             raise ConfigError(f"there is no variant {label!r}{did_you_mean(label, list(spec.variants))} to start from")
         if (key := find_trunk_key(label, cell)) is None:
@@ -292,7 +218,7 @@ def _resolve_variant_references(spec: SweepSpec, cells: list[_GridCellConfigs]) 
             raise ConfigError(f"it needs {label}, which has several values of {axes}: give both the same values")
         return key
 
-    def resolve_config(cell: _GridCellConfigs, seed: int, dependents: tuple[str, ...] = ()) -> TrialConfig:
+    def resolve_config(cell: GridCell, seed: int, dependents: tuple[str, ...] = ()) -> TrialConfig:
         def resolve_trunk(label: str) -> TrialConfig:
             if label in (*dependents, cell.variant):
                 raise ConfigError(f"{label} would need itself: name a variant that does not depend on it")
@@ -302,13 +228,13 @@ def _resolve_variant_references(spec: SweepSpec, cells: list[_GridCellConfigs]) 
             fork_steps[require_trunk_key(label, cell)].add(step)
         return embed_trunk_configs(cell.configs[seed], resolve_trunk)
 
-    def resolve_cell(cell: _GridCellConfigs) -> _GridCellConfigs:
+    def resolve_cell(cell: GridCell) -> GridCell:
         try:
             return replace(cell, configs={seed: resolve_config(cell, seed) for seed in cell.configs})
         except ConfigError as error:
             raise ConfigError(f"{spec.source}: variant {cell.variant}: {error}") from error
 
-    def with_forks(cell: _GridCellConfigs) -> _GridCellConfigs:
+    def with_forks(cell: GridCell) -> GridCell:
         by_label = {
             key[0]: tuple(sorted(stops)) for key, stops in fork_steps.items() if key == find_trunk_key(key[0], cell)
         }
@@ -327,64 +253,30 @@ def list_inherited_axes(config: TrialConfig, label: str, axes: Iterable[str]) ->
     return [key for key in axes if is_inherited_from_trunk(config, key)]
 
 
-def _build_custom_trainer_cells(
-    spec: SweepSpec, program: ProgramConfig, resources: Sequence[str], seeds: Sequence[int], runs_dir: Path | None
-) -> Iterator[_GridCellConfigs]:
-    """`_build_grid_cells` for a sweep with a custom trainer."""
-    folder = runs_dir.resolve() if runs_dir else Path("runs")
-    for variant, overrides in spec.variants.items():
-        axes = spec.get_variant_axes(variant)
-        for values in itertools.product(*map(external.label_axis_values, axes.values())):
-            axis_values = dict(zip(axes, values, strict=True))
-            settings = [
-                *spec.overrides,
-                *overrides,
-                *(format_command_setting(key, passed) for key, (passed, _) in axis_values.items()),
-            ]
-            try:
-                check_axes_keep_own_settings(spec, variant)
-                configs = external.build_configs_by_seed(program, settings, {}, resources, seeds, spec.stop)
-                for command in (program.command, program.resume, program.evaluate):
-                    # Rejects what cannot be passed.
-                    external.format_shell_command(command, configs[seeds[0]], variant, folder)
-            except ConfigError as error:
-                raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
-            yield _GridCellConfigs(
-                variant, {key: recorded for key, (_, recorded) in axis_values.items()}, configs, settings
-            )
-
-
-def _check_or_collect_missing(check: Callable[[], None], missing: list[str] | None) -> None:
-    try:
-        check()
-    except MissingError as error:
-        if missing is None:
-            raise
-        if str(error) not in missing:
-            missing.append(str(error))
-
-
-def _build_trial(spec: SweepSpec, cell: _GridCellConfigs, seed: int) -> PlannedTrial:
-    """A trial, with the axes' values taken from its configuration, where they have the types of the schema."""
-    config = cell.configs[seed]
-    settings = flatten_config(config)
+def _build_trials(spec: SweepSpec, cell: GridCell) -> dict[int, PlannedTrial]:
+    """The trial of each seed. The axes' values come from its configuration, where they have the schema's types."""
+    settings = flatten_config(next(iter(cell.configs.values())))
     _reject_masked_settings(spec, settings)
     axes = {key: settings.get(key, value) for key, value in cell.axes.items()}
-    if spec.program is None:
-        recipe = replace(cell.first_recipe, config=config)
-    else:
-        recipe = external.build_command_recipe(config, cell.variant, cell.settings)
-    identity = TrialIdentity(spec.name, cell.variant, config.seed, "", axes)
-    return with_recipe(PlannedTrial(identity, config, "", cell.forks), recipe)
+    trials = {}
+    for seed, recipe in spec.trainer.build_recipes(cell).items():
+        identity = TrialIdentity(spec.name, cell.variant, recipe.config.seed, "", axes)
+        trials[seed] = with_recipe(PlannedTrial(identity, recipe.config, "", cell.forks), recipe)
+    return trials
 
 
 def _reject_masked_settings(spec: SweepSpec, settings: Mapping[str, Any]) -> None:
     for name, value in settings.items():
         if isinstance(value, str) and MASK in value and is_masked(value, name):
             raise ConfigError(
-                f"{spec.source}: the secret in {name.removeprefix('program.').removeprefix('values.')} was masked for "
-                f"sharing: replace {MASK} with your own value"
+                f"{spec.source}: the secret in {spec.trainer.name_setting(name)} was masked for sharing: replace "
+                f"{MASK} with your own value"
             )
+
+
+def estimate_needs(trials: Iterable[PlannedTrial]) -> Needs:
+    """What trials of one sweep need."""
+    return estimate_config_needs([trial.config for trial in trials])
 
 
 def collect_base_model_configs(trials: Iterable[PlannedTrial]) -> dict[str, TrialConfig]:
@@ -396,17 +288,13 @@ def find_differing_settings(trials: Sequence[PlannedTrial]) -> dict[str, dict[st
     """The settings that differ between trials, for each variant and combination of axis values. Seeds are ignored."""
     first_seed = trials[0].identity.seed
     rows = {
-        trial.identity.run_name.removesuffix(f"-seed{first_seed}"): mask_secrets(
-            trial.config.program.values or flatten_config(trial.config)
-        )
+        trial.identity.run_name.removesuffix(f"-seed{first_seed}"): trial.trainer.list_settings(trial.config)
         for trial in trials
         if trial.identity.seed == first_seed
     }
     names = sorted({key for row in rows.values() for key in row} - {TRUNKS_KEY})
     differing = [key for key in names if len({repr(row.get(key)) for row in rows.values()}) > 1]
-    # A command gets its values as text.
-    format_setting = format_scalar if trials[0].config.program.command is None else str
-    return {label: {key: format_setting(row.get(key)) for key in differing} for label, row in rows.items()}
+    return {label: {key: row.get(key, "null") for key in differing} for label, row in rows.items()}
 
 
 def describe_setup(trials: Sequence[PlannedTrial]) -> str:
@@ -416,7 +304,7 @@ def describe_setup(trials: Sequence[PlannedTrial]) -> str:
     for config in (trial.config for trial in trials if trial.identity.seed == first_seed):
         setup = repr((config.model, config.task, config.evaluation))
         if setup not in names_by_setup:
-            names_by_setup[setup] = describe_planned_run(config)
+            names_by_setup[setup] = trials[0].trainer.describe_run(config)
     return format_run_descriptions(names_by_setup.values())
 
 
@@ -432,7 +320,7 @@ def build_plan(spec: SweepSpec, trials: Sequence[PlannedTrial], code_hash: str) 
         "scale": spec.scale,
         "overrides": list(spec.overrides),
         "variants": {
-            label: external.prefix_program_settings(spec.program, overrides)
+            label: [spec.trainer.setting_prefix + override for override in overrides]
             for label, overrides in spec.variants.items()
         },
         "axes": spec.axes_to_dict(),

@@ -44,7 +44,7 @@ from minrl.sweeps.planning.submissions import (
     read_submission,
 )
 from minrl.sweeps.planning.submitted_sweep import load_submitted_trials
-from minrl.sweeps.planning.trials import PLAN_FILE, PlannedTrial, read_plan
+from minrl.sweeps.planning.trials import PLAN_FILE, PlannedTrial, estimate_needs, read_plan
 from minrl.sweeps.running.job import TrialJob
 from minrl.sweeps.running.locks import lock_submissions
 from minrl.sweeps.running.mlflow_run import open_sweep_run
@@ -59,7 +59,6 @@ from minrl.sweeps.storage.slurm_jobs import mark_gpus_filled, mark_job_ending
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.sweeps.storage.trial_reuse import copy_from_origin
 from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
-from minrl.trainer.trial.gpu_needs import make_share_estimate
 from minrl.trainer.trial.gpus import MachineGpus, count_reserved_gpus, release_gpus
 
 UNKNOWN_SLOT = ""  # stands for those of a cluster on which no trial has failed
@@ -246,7 +245,7 @@ class JobQueue:
             self.tracking = self.tracking.with_plan(record.plan)
         tracking = None if self.central_tracking else self.tracking
         self._share_estimates = {  # all seeds of a grid cell have one, which remembers its answers
-            get_grid_cell_name(trial): make_share_estimate(trial.config, may_start_cuda=True) for trial in allowed
+            get_grid_cell_name(trial): estimate_needs([trial]).make_share_estimate() for trial in allowed
         }
         self.jobs = {}
         for trial in allowed:

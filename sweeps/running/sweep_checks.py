@@ -19,6 +19,7 @@ from minrl.sweeps.planning.estimate.needs import print_warning
 from minrl.sweeps.planning.evaluation_mismatches import describe_evaluation_mismatches
 from minrl.sweeps.planning.trials import (
     PlannedTrial,
+    estimate_needs,
 )
 from minrl.sweeps.running.local_limits import (
     choose_concurrency,
@@ -32,12 +33,8 @@ from minrl.trainer.trial.forecast.memory_fit import AvailableGpus
 from minrl.trainer.trial.machine_needs import (
     PromptMeasure,
     Workload,
-    find_disk_and_memory_problems,
-    find_gpu_misfits,
-    find_local_misfits,
-    find_setup_problems,
 )
-from minrl.trainer.trial.preflight import data_cache_key, summarize_data
+from minrl.trainer.trial.preflight import data_cache_key
 
 
 def check_machine(sweep: PlannedSweep, options: RunOptions, console: Console | None = None) -> None:
@@ -72,11 +69,11 @@ def find_machine_problems(
         return
     on_cluster = options.trains_elsewhere
     if not on_cluster:
-        yield from find_setup_problems([trial.config for trial in remaining])
-        yield from find_local_misfits([trial.config for trial in sweep.to_train], longest_prompt)
+        yield from estimate_needs(remaining).find_setup_problems()
+        yield from estimate_needs(sweep.to_train).find_local_misfits(longest_prompt)
         yield from _find_too_few_cores(sweep.spec.source, remaining)
     if not (on_cluster and options.storage) and (to_train := sweep.to_train):
-        yield from find_disk_and_memory_problems(plan_workload(sweep, to_train, options), on_cluster)
+        yield from estimate_needs(to_train).find_space_problems(plan_workload(sweep, to_train, options), on_cluster)
 
 
 def check_fit_in_jobs(sweep: PlannedSweep, accelerator: str | None, console: Console) -> None:
@@ -92,7 +89,8 @@ def check_fit_in_jobs(sweep: PlannedSweep, accelerator: str | None, console: Con
     for name, configs in by_type.items():
         is_assumed = accelerator is None and name != largest
         hint = ". If the jobs get another GPU, name it in resources.accelerator" if is_assumed else ""
-        for finding in find_gpu_misfits(configs, AvailableGpus(f"one {name}", ACCELERATORS[name].memory_gib)):
+        gpus = AvailableGpus(f"one {name}", ACCELERATORS[name].memory_gib)
+        for finding in sweep.spec.trainer.estimate_needs(configs).find_gpu_misfits(gpus):
             findings.append(finding._replace(text=f"{finding.text}{hint}"))
     for text in raise_if_fatal(findings):
         print_warning(text, console)
@@ -142,8 +140,6 @@ def check_sweep_data(sweep: PlannedSweep, console: Console) -> None:
     Raises `ConfigError` if a trial that has to run could not use its data. Data that are not on this machine are
     skipped: `expand_sweep` reports them.
     """
-    if sweep.spec.program is not None:
-        return
     trials = sweep.trials
     trials_by_data: dict[str, PlannedTrial] = {}
     to_run = set()
@@ -161,7 +157,7 @@ def check_sweep_data(sweep: PlannedSweep, console: Console) -> None:
     for data_key, trial in trials_by_data.items():
         try:
             with console.status("checking the data"), use_kept_code(trial):
-                notes += summarize_data(trial.config).notes
+                notes += trial.trainer.check_data(trial.config)
         except MissingError:
             continue
         except ConfigError as error:

@@ -29,7 +29,7 @@ from minrl.core.values import pluralize
 from minrl.sweeps.planning.estimate.gpu_sharing import choose_gpu_reservations
 from minrl.sweeps.planning.ledger import FINISHED_STATES
 from minrl.sweeps.planning.submissions import SubmissionRecord
-from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.sweeps.planning.trials import PlannedTrial, estimate_needs
 from minrl.sweeps.progress.conclusion import print_next_commands
 from minrl.sweeps.running.locks import SweepRunningError, is_sweep_running, lock_submissions, read_lock_holder
 from minrl.sweeps.running.planned_sweep import PlannedSweep
@@ -57,7 +57,6 @@ from minrl.sweeps.storage.slurm_jobs import (
     mark_job_ending,
 )
 from minrl.sweeps.storage.sync import LOGS_DIR
-from minrl.trainer.models.pretrained import download_hub_models
 
 # The options of sbatch that may name a type of GPU. The first that does counts.
 GPU_TYPE_OPTIONS = (("--gres", "--gpus", "-G", "--gpus-per-node"), ("--constraint", "-C"), ("--partition", "-p"))
@@ -118,8 +117,7 @@ class SlurmRunner(Runner):
     def start(self, sweep: PlannedSweep) -> Iterator[None]:
         _reject_other_driver(self.shared)
         check_mlflow_store(self.options, self.console)
-        built_in = (trial.config for trial in sweep.to_run if trial.config.program.command is None)
-        download_hub_models(config.model for config in built_in)  # jobs may have no network, and hold a GPU
+        estimate_needs(sweep.to_run).download()  # jobs may have no network, and hold a GPU
         with ExitStack() as self._held:
             yield
 

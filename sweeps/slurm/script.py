@@ -15,13 +15,12 @@ from minrl.core.errors import ConfigError
 from minrl.core.machine_check import GIB
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.slurm import parse_slurm_duration
-from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.sweeps.planning.trials import PlannedTrial, estimate_needs
 from minrl.sweeps.running.submission import Submission
 from minrl.sweeps.storage.slurm_jobs import SCRIPTS_DIR
 from minrl.sweeps.storage.sync import LOGS_DIR
 from minrl.trainer.trial.forecast.placement import max_trials_per_gpu
 from minrl.trainer.trial.gpus import count_reserved_gpus
-from minrl.trainer.trial.machine_needs import estimate_largest_host_bytes
 
 MEMORY_MARGIN = 1.25  # on the estimate of a trial
 RUNNER_BYTES = 3 * GIB  # of a worker with MLflow's client, or of Ray's processes on a node
@@ -170,12 +169,12 @@ def compute_job_size(trials: Sequence[PlannedTrial], nodes: int, workers: int = 
 
 
 def estimate_node_bytes(trials: Sequence[PlannedTrial], nodes: int, workers: int = 1) -> float | None:
-    """The memory for each node; None if it is unknown, as with a custom trainer."""
+    """The memory for each node; None if it is unknown."""
     with warn_on_error("the estimate of the trials' memory"):
         needs = [
             count * trial_bytes
             for count, group in _group_by_trials_at_once(trials, workers).items()
-            if (trial_bytes := estimate_largest_host_bytes([trial.config for trial in group])) is not None
+            if (trial_bytes := estimate_needs(group).estimate_host_bytes()) is not None
         ]
         if needs:
             ranks = max(trial.config.engine.ranks for trial in trials)

@@ -1,22 +1,28 @@
 """What a sweep needs from a trainer.
 
 A sweep file chooses its trainer once (`registry`). Other code calls `spec.trainer`, `trial.trainer` or `job.trainer`,
-and never asks which one it has. A trainer has no state, and planning imports no PyTorch.
+and never asks which one it has. If it would have to, make the answer data that is empty for the other trainers, or
+move the work into the trainer. Only `train` and `evaluate` may import PyTorch for a trial that has been checked before.
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, ClassVar, Self
 
 from minrl.config import ResourcesConfig, TrialConfig
+from minrl.config.run_names import RunDescription
 from minrl.config.trunks import NO_FORKS, ForkPlan
 from minrl.core.code_copy import CodeCopy
 from minrl.records.directory import TrialIdentity, TrialStatus
 from minrl.records.tracking.store import MlflowTarget
+from minrl.sweeps.grid.keys import SweepKey
+from minrl.sweeps.grid.sweep_grid import Scalar, SweepGrid
+from minrl.sweeps.trainers.needs import Needs
 from minrl.trainer.evaluation.named import NamedEvaluation
+from minrl.trainer.recording.recipes import Recipe
 
 if TYPE_CHECKING:  # it brings torch
     from minrl.trainer.engines.distributed.launch import RankLauncher
@@ -24,6 +30,17 @@ if TYPE_CHECKING:  # it brings torch
 # Each item lets the runner stop the trial: its status after new work, or None. Closing the generator interrupts it.
 type Progress = Generator[TrialStatus | None]
 type LauncherFactory = Callable[[ResourcesConfig, Path], RankLauncher]  # takes the trial's resources and its log
+
+
+@dataclass(frozen=True)
+class GridCell:
+    """A variant at one value of each axis, with the configuration of each seed. settings: those that gave it."""
+
+    variant: str
+    axes: Mapping[str, Scalar]
+    configs: Mapping[int, TrialConfig]
+    settings: Sequence[str] = ()
+    forks: ForkPlan = NO_FORKS
 
 
 @dataclass(frozen=True)
@@ -47,7 +64,98 @@ class Attempt:
 class Trainer(ABC):
     """Checks a trial, names its inputs, estimates its needs, trains it and evaluates it."""
 
-    # --- running ------------------------------------------------------------------------------------------------------
+    keys: ClassVar[Mapping[str, SweepKey]] = {}  # its own keys of the sweep file
+    setting_prefix: ClassVar[str] = ""  # turns a name in `variants` into one of `TrialConfig`
+
+    # --- it reads its part of the sweep file --------------------------------------------------------------------------
+
+    @classmethod
+    @abstractmethod
+    def read_settings(cls, content: Any, file: Path) -> Any:
+        """The file's unchecked content, with lists of ``name=value`` in `variants` and `overrides`."""
+
+    @classmethod
+    @abstractmethod
+    def from_file(cls, content: Mapping[str, Any], folder: Path) -> Self:
+        """The trainer of a file in `folder`, whose content fits the schema."""
+
+    @abstractmethod
+    def format_setting(self, name: str, value: Scalar) -> str:
+        """``name=value``, as in `variants`."""
+
+    @abstractmethod
+    def build_cells(
+        self, grid: SweepGrid, seeds: Sequence[int], missing: list[str] | None, runs_dir: Path | None
+    ) -> Iterator[GridCell]:
+        """The checked settings of all trials. Raises `ConfigError` with the name of the variant.
+
+        missing: if given, what only this machine lacks is added to this list instead of raising an error.
+        """
+
+    @abstractmethod
+    def iter_unchecked_configs(self, grid: SweepGrid, overrides: Sequence[str] = ()) -> Iterator[TrialConfig]:
+        """The settings of at least one trial of each cell. This needs neither data nor models."""
+
+    @abstractmethod
+    def list_settings(self, config: TrialConfig) -> dict[str, str]:
+        """The settings that it reads, by their names in `variants`. Secrets are masked."""
+
+    def name_setting(self, key: str) -> str:
+        """The name that the sweep file has for a key of `TrialConfig`."""
+        return key
+
+    def move_to_folder(self, config: TrialConfig, folder: Path) -> TrialConfig:
+        """The stored settings of a trial whose sweep file is now in `folder`."""
+        return config
+
+    # --- it checks ----------------------------------------------------------------------------------------------------
+
+    @abstractmethod
+    def check_file(self, grid: SweepGrid, file: Path) -> None:
+        """Raises `ConfigError` for mistakes that only the text of the file shows."""
+
+    @abstractmethod
+    def check_data(self, config: TrialConfig) -> Sequence[str]:
+        """Notes on a trial's data. Raises `ConfigError` if it cannot use them."""
+
+    @abstractmethod
+    def list_warnings(self, config: TrialConfig, trains_here: bool = True) -> list[str]:
+        """A line for each setting that is allowed, but rarely intended."""
+
+    @abstractmethod
+    def require_settings(self, grid: SweepGrid, feature: str, advice: str) -> None:
+        """Raises `ConfigError` unless it trains as minrl's settings say, which this `feature` changes or explains."""
+
+    @abstractmethod
+    def ask_consent(self, grid: SweepGrid, runs_dir: Path | None, is_given: bool) -> list[str]:
+        """Raises `ConfigError` unless the user trusts what the file runs. Returns the options that say so elsewhere.
+
+        runs_dir: remembers the answer. is_given: by an option.
+        """
+
+    # --- it names a trial's inputs ------------------------------------------------------------------------------------
+
+    @abstractmethod
+    def build_recipes(self, cell: GridCell) -> dict[int, Recipe]:
+        """For each seed, all that decides the results of a trial that starts now."""
+
+    # --- it describes a trial -----------------------------------------------------------------------------------------
+
+    @abstractmethod
+    def describe_run(self, config: TrialConfig) -> RunDescription:
+        """Its model and its task."""
+
+    @abstractmethod
+    def describe_example(
+        self, config: TrialConfig, identity: TrialIdentity, path: Path, details: bool
+    ) -> tuple[str, str] | None:
+        """A heading, and what the trial in `path` starts with, for a dry run."""
+
+    @abstractmethod
+    def estimate_needs(self, configs: Sequence[TrialConfig]) -> Needs:
+        """What these trials need of a machine."""
+
+    # --- it runs a trial ----------------------------------------------------------------------------------------------
 
     @abstractmethod
     def use_code(self, code: CodeCopy) -> AbstractContextManager[None]:

@@ -30,7 +30,7 @@ from minrl.config import default_settings
 from minrl.config.compose import config_from_dict, config_to_dict
 from minrl.config.preset_files import PRESET_GROUPS, list_presets
 from minrl.core.errors import ConfigError
-from minrl.sweeps.file.schema import SWEEP_KEYS
+from minrl.sweeps.file.schema import list_sweep_keys
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import PlannedTrial, build_plan_entries, expand_to_trials
 from minrl.trainer.recording.trial_ids import compute_trial_id
@@ -137,7 +137,7 @@ good = st.fixed_dictionaries({}, optional={name: usual for name, (usual, _) in F
 )
 changed = st.sampled_from([*FIELDS]).flatmap(lambda name: st.tuples(st.just(name), FIELDS[name][1] | odder))
 content = good | st.tuples(good, changed).map(lambda pair: pair[0] | dict([pair[1]]))
-line = st.tuples(st.sampled_from(list(SWEEP_KEYS)), st.sampled_from(TRAPS)).map(": ".join)
+line = st.tuples(st.sampled_from(list(list_sweep_keys())), st.sampled_from(TRAPS)).map(": ".join)
 text = st.one_of(
     *[content.map(lambda given: yaml.dump(given, allow_unicode=True))] * 5,
     st.lists(line, min_size=1, max_size=3).map(lambda lines: "\n".join([yaml.safe_dump(GOOD), *lines])),

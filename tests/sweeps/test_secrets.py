@@ -21,7 +21,6 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.masking import MASK, mask_secrets
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.trainers.custom.consent import confirm_command
 from tests.sweeps.conftest import SECOND_LONG, start_minrl
 
 MARK = "Zq9"  # in each invented key
@@ -162,4 +161,4 @@ def test_stored_secrets_are_masked_when_they_are_read() -> None:
 def test_the_question_before_a_command_hides_a_key_but_never_code(value: str, shown: str, tmp_path: Path) -> None:
     _write_project(tmp_path, {**CUSTOM, "command": str(CUSTOM["command"]).replace("Zq9command7", value)})
     with pytest.raises(ConfigError, match=re.escape(f"--hf-token {shown}`")):
-        confirm_command(load_spec(tmp_path / "week.yaml"))
+        (spec := load_spec(tmp_path / "week.yaml")).trainer.ask_consent(spec, None, is_given=False)

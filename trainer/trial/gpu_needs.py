@@ -11,7 +11,7 @@ from minrl.trainer.trial.gpus import ShareEstimate
 
 
 def make_share_estimate(config: TrialConfig, may_start_cuda: bool = False) -> ShareEstimate:
-    """It reads no data. It has no answer for a custom trainer, or for a model of unknown size.
+    """It reads no data. It has no answer for a model of unknown size.
 
     may_start_cuda: also for families whose size is known only once transformers has built them, which may start CUDA.
     After that, a process can no longer choose its own GPUs.
@@ -22,7 +22,7 @@ def make_share_estimate(config: TrialConfig, may_start_cuda: bool = False) -> Sh
     @cache
     def estimate_share(memory_gib: float) -> float | None:
         with warn_on_error("the estimate of GPU memory"):
-            if config.program.command is not None or list_unknown_sizes([config.model]):
+            if list_unknown_sizes([config.model]):
                 return None
             if may_start_cuda or config.model.path is None or has_exact_shape(config.model):
                 return estimate_gpu_memory_share(config, memory_gib, prompt_tokens)

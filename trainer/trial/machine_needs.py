@@ -82,30 +82,39 @@ def check_trial_machine(config: TrialConfig, runs_dir: Path) -> None:
 
 
 def find_setup_problems(configs: Sequence[TrialConfig]) -> Iterator[MachineFinding]:
-    """Checks GPUs, driver and compilers. A custom trainer has its own software, so only its GPUs are counted."""
-    built_in = [config for config in configs if config.program.command is None]
-    for topic, check, checked, suggest in (
-        ("gpus", check_enough_gpus, configs, _suggest_cpu),
-        ("driver", check_cuda_support, built_in, None),
-        ("bfloat16", check_gpu_has_bfloat16, built_in, _suggest_float32),
-    ):
-        try:
-            for config in sorted(checked, key=lambda config: -config.resources.gpus * config.engine.ranks):
-                check(config)
-        except MissingError as error:
-            advice = None
-            with warn_on_error("the estimate of memory and disk space"):
-                advice = suggest(checked) if suggest and _has_known_sizes(checked) else None
-            yield MachineFinding(topic, f"{error}, or {advice}" if advice else str(error))
-            if topic == "driver":  # no other dtype would help
-                break
-    yield from find_missing_compilers(built_in)
+    """Checks GPUs, driver and compilers."""
+    yield from _run_check("gpus", check_enough_gpus, configs, _suggest_cpu)
+    driver = _run_check("driver", check_cuda_support, configs)  # no other dtype would help
+    yield from driver or _run_check("bfloat16", check_gpu_has_bfloat16, configs, _suggest_float32)
+    yield from find_missing_compilers(configs)
+
+
+def find_gpu_shortage(configs: Sequence[TrialConfig]) -> list[MachineFinding]:
+    """Only counts the GPUs."""
+    return _run_check("gpus", check_enough_gpus, configs)
+
+
+def _run_check(
+    topic: str,
+    check: Callable[[TrialConfig], None],
+    configs: Sequence[TrialConfig],
+    suggest: Callable[[Sequence[TrialConfig]], str | None] | None = None,
+) -> list[MachineFinding]:
+    try:
+        for config in sorted(configs, key=lambda config: -config.resources.gpus * config.engine.ranks):
+            check(config)
+    except MissingError as error:
+        advice = None
+        with warn_on_error("the estimate of memory and disk space"):
+            advice = suggest(configs) if suggest and _has_known_sizes(configs) else None
+        return [MachineFinding(topic, f"{error}, or {advice}" if advice else str(error))]
+    return []
 
 
 def _suggest_cpu(configs: Sequence[TrialConfig]) -> str | None:
     for config in _unique_ignoring_seeds(configs):
         needs_gpu = config.engine.attention is Attention.flash or config.engine.offload is not Offload.none
-        if needs_gpu or config.rollout.backend is GeneratorBackend.vllm or config.program.command is not None:
+        if needs_gpu or config.rollout.backend is GeneratorBackend.vllm:
             return None
         sizes = ModelSizes(read_decoder_shape(config.model))
         if sizes.estimate_host_bytes(with_settings(config, {"resources.gpus": 0.0})) > read_host_memory().limit:
@@ -163,8 +172,7 @@ def _report_misfit(
     """The first certain misfit, or else the first narrow one. The largest trial comes first."""
     findings: list[MachineFinding] = []
     with warn_on_error("the check that a trial fits"):
-        built_in = (config for config in _unique_ignoring_seeds(configs) if config.program.command is None)
-        known = [config for config in built_in if _has_known_sizes([config])]
+        known = [config for config in _unique_ignoring_seeds(configs) if _has_known_sizes([config])]
         for config in sorted(known, key=_estimate_device_bytes, reverse=True):
             if (misfit := find_misfit(config)) and (misfit.is_certain or not findings):
                 subject = "the toy model" if config.model.path is None else config.model.path
@@ -180,7 +188,7 @@ def _estimate_device_bytes(config: TrialConfig) -> float:
 
 def find_disk_and_memory_problems(workload: Workload, on_cluster: bool = False) -> Iterator[MachineFinding]:
     """Checks disk, /dev/shm and host memory. Trials on a cluster share only the runs folder with this machine."""
-    if not workload.configs or workload.configs[0].program.command is not None:
+    if not workload.configs:
         return
     if not on_cluster and any(config.resources.gpus and config.engine.ranks > 1 for config in workload.configs):
         yield from find_small_shared_memory()
@@ -303,8 +311,8 @@ def _find_memory_shortage(workload: Workload) -> Iterator[MachineFinding]:
 
 
 def estimate_largest_host_bytes(configs: Sequence[TrialConfig]) -> float | None:
-    """The host memory of the largest trial. None for a custom trainer, and for a model of unknown size."""
-    if not configs or configs[0].program.command is not None or not _has_known_sizes(configs):
+    """The host memory of the largest trial. None for a model of unknown size."""
+    if not configs or not _has_known_sizes(configs):
         return None
     unique = _unique_ignoring_seeds(configs)
     return max(ModelSizes(read_decoder_shape(config.model)).estimate_host_bytes(config) for config in unique)

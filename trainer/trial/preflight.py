@@ -333,8 +333,6 @@ def describe_planned_run(config: TrialConfig) -> RunDescription:
 
     An error of the task is not reported here: the checks and the trial report it.
     """
-    if config.program.command is not None:
-        return build_run_description(mask_secrets(flatten_config(config)))
     try:
         evaluation = config.evaluation
         heldout = len(select_validation_problems(load_task(config.task), evaluation.problems, evaluation.tuning))

@@ -69,11 +69,8 @@ def load_spec_to_explain(sweep: str, runs_dir: Path, allow_code: Sequence[str]) 
             raise ConfigError(f"the variants of {sweep} are in its sweep file: give the path of {file}")
         sweep = file
     spec = replace(load_spec(find_sweep_file(sweep)), allowed_code=tuple(allow_code))
-    if spec.program is not None:
-        raise ConfigError(
-            f"{spec.source} runs a custom trainer, whose updates minrl cannot calculate. Write its variants with "
-            "minrl's settings in another sweep file, and give one of its checkpoints with --model"
-        )
+    advice = "write its variants with these in another sweep file, and give one of its checkpoints with --model"
+    spec.trainer.require_settings(spec, "`minrl explain`", advice)
     return spec
 
 

@@ -11,7 +11,6 @@ from pathlib import Path
 from rich.console import Console
 
 from minrl.config import TrialConfig
-from minrl.core.errors import ConfigError
 from minrl.core.host import read_host_memory
 from minrl.core.locks import hold_file_lock
 from minrl.core.machine_check import format_bytes
@@ -59,8 +58,7 @@ def rehearse_sweep(submission: Submission, console: Console) -> Rehearsal:
     """
     spec = submission.spec
     started_at = time.monotonic()
-    if spec.program is not None:
-        raise ConfigError(f"{spec.source} runs a custom trainer, which minrl cannot shorten: try it with --seeds 0")
+    spec.trainer.require_settings(spec, "a rehearsal", "try it with --seeds 0")
     sweep, options = plan_sweep(submission, missing=[]), submission.options
     trials = sweep.trials
     groups = group_variants_by_code_path(trials)

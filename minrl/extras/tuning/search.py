@@ -43,7 +43,7 @@ from minrl.sweeps.planning.trials import expand_to_trials, format_override, read
 from minrl.sweeps.ray_tune.runner import RayTuneRunner
 from minrl.sweeps.run import submit
 from minrl.sweeps.running.submission import Submission
-from minrl.sweeps.trainers.custom.file_keys import format_command_setting
+from minrl.sweeps.trainers.custom.settings import format_command_setting
 
 DEFAULT_LR_GRID: Mapping[str, tuple[Scalar, ...]] = {"optim.lr_scale": (0.333, 1.0, 3.0)}  # factors of the file's value
 COST_METRICS = {"generated_tokens": keys.PERF_GENERATED_TOKENS, "training_seconds": keys.PERF_WALL_TIME}

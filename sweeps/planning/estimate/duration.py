@@ -18,6 +18,7 @@ from minrl.records.plan import EMPTY_PLAN, Plan
 from minrl.records.reevaluation import read_all_metric_lines
 from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, TrialRow, TrialState, list_sweep_names, read_trial_rows
 from minrl.sweeps.planning.trials import read_plan
+from minrl.sweeps.trainers.registry import estimate_config_needs
 from minrl.trainer.trial.forecast.compute_time import estimate_trial_flops
 from minrl.trainer.trial.forecast.placement import max_ranks_per_node
 from minrl.trainer.trial.forecast.shapes import list_unknown_sizes, read_decoder_shape
@@ -135,7 +136,7 @@ def _measure_trial_speed(row: TrialRow) -> tuple[float, float, float] | None:
         if seconds is None or record.environment().get("cores") != available_cores():
             return None
         config = record.config()
-        if config.program.command is not None or list_unknown_sizes([config.model]):  # then its work is unknown
+        if estimate_config_needs([config]).why_unknown or list_unknown_sizes([config.model]):
             return None
         training_flops, evaluation_flops = _estimate_train_eval_flops(config)
         if not training_flops:

@@ -9,7 +9,7 @@ from minrl.config.accelerators import ACCELERATORS
 from minrl.core.gpus import read_gpu_memory_gib
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.estimate.needs import estimate_gpu_shares
-from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.sweeps.planning.trials import PlannedTrial, estimate_needs
 from minrl.trainer.trial.forecast.placement import gpu_reservation_per_rank, max_trials_per_gpu
 
 if TYPE_CHECKING:
@@ -31,9 +31,9 @@ def _estimate_shared_reservations(
     trials: Sequence[PlannedTrial], on_cluster: bool, console: Console
 ) -> dict[str, float]:
     """What the trials that share a GPU have to reserve."""
-    sharing = [trial for trial in trials if 0 < trial.config.resources.gpus < 1 and not trial.config.program.command]
+    sharing = [trial for trial in trials if 0 < trial.config.resources.gpus < 1]
     memory_gib = _find_gpu_memory_gib(sharing[0], on_cluster) if sharing else None
-    if memory_gib is None:
+    if memory_gib is None or estimate_needs(sharing).why_unknown:
         return {}
     shares = estimate_gpu_shares(sharing, memory_gib)
     reserved = {

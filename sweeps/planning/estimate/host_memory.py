@@ -9,7 +9,7 @@ from minrl.core.machine_check import format_bytes
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import pluralize
 from minrl.sweeps.planning.estimate.duration import compute_local_concurrency
-from minrl.trainer.trial.machine_needs import estimate_largest_host_bytes
+from minrl.sweeps.trainers.registry import estimate_config_needs
 
 RAY_OOM_THRESHOLD = 0.95  # Ray kills a process if more than this share of the host's memory is in use
 SWEEP_OVERHEAD_BYTES = 2**30  # of Ray's processes and the sweep's own
@@ -24,12 +24,12 @@ class MemoryLimit:
 
 
 def find_memory_limit(configs: Sequence[TrialConfig], memory: HostMemory) -> MemoryLimit | None:
-    """At least one trial always runs. None if the trials' memory is unknown, as with a custom trainer.
+    """At least one trial always runs. None if the trials' memory is unknown.
 
     Each counts as the largest one, because a process keeps its memory for its next trial.
     """
     with warn_on_error("the estimate of the trials' memory"):
-        per_trial = estimate_largest_host_bytes(configs)
+        per_trial = estimate_config_needs(configs).estimate_host_bytes()
         if per_trial is None:
             return None
         usable = max(0.0, memory.available - (1 - RAY_OOM_THRESHOLD) * memory.limit - SWEEP_OVERHEAD_BYTES)

@@ -12,12 +12,11 @@ from minrl.config import TrialConfig
 from minrl.config.accelerators import MachineSpec
 from minrl.config.model import list_model_paths
 from minrl.config.reward_choice import describe_trained_reward
-from minrl.config.setting_warnings import list_setting_warnings
 from minrl.core.durations import format_duration
 from minrl.core.machine_check import format_bytes
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.estimate.duration import compute_local_concurrency, compute_makespan, find_measured_speed
-from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.sweeps.planning.trials import PlannedTrial, estimate_needs
 from minrl.trainer.trial.display.tables import build_estimate_table
 from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate_gpu_memory_share, estimate_trial_resources
 from minrl.trainer.trial.forecast.shapes import describe_unknown_size, list_unknown_sizes
@@ -107,10 +106,10 @@ def estimate_local_seconds(
 ) -> float | None:
     """How long these trials take on this machine in seconds, estimated from earlier trials of their scale.
 
-    None if none has finished yet, for custom trainers, and for a model of unknown size.
+    None if none has finished yet, or if their work is unknown.
     """
-    is_built_in = trials and trials[0].config.program.command is None
-    speed = find_measured_speed(trials[0].config.scale, runs_dir) if is_built_in else None
+    is_known = trials and not estimate_needs(trials).why_unknown
+    speed = find_measured_speed(trials[0].config.scale, runs_dir) if is_known else None
     if speed is None or list_unknown_sizes(trial.config.model for trial in trials):
         return None
     return compute_makespan(
@@ -141,7 +140,9 @@ def print_setting_warnings(trials: Sequence[PlannedTrial], console: Console, tra
     """Prints warnings about the trials' settings, each once, after what the variants train on."""
     for line in describe_trained_rewards(trials):
         console.print(line, markup=False, highlight=False, soft_wrap=True)
-    for line in dict.fromkeys(line for trial in trials for line in list_setting_warnings(trial.config, trains_here)):
+    for line in dict.fromkeys(
+        line for trial in trials for line in trial.trainer.list_warnings(trial.config, trains_here)
+    ):
         print_warning(line, console)
 
 

@@ -26,7 +26,9 @@ from minrl.core.errors import ConfigError, MachineError
 from minrl.records.plan import EMPTY_PLAN, list_sweep_folders
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.estimate.needs import count_expected_heldout
+from minrl.sweeps.planning.plan_settings import read_planned_trainer
 from minrl.sweeps.planning.trials import read_plan
+from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.trial.forecast.compute_time import count_eval_problems
 
 log = logging.getLogger(__name__)
@@ -41,7 +43,7 @@ TRAINING_SD = (0.003, 0.015)  # of a difference in accuracy, with at least `FULL
 FULL_BATCH = 256
 RATIO_SD = (0.05, 0.4)  # of a log ratio of entropy or KL
 RESPONSE_VARIANCE = (0.04, 0.17)  # of the correctness of responses to one problem; maths benchmarks are at the high end
-CUSTOM_TRAINER_SD = (0.005, 0.03)  # of a difference in accuracy, if batches and evaluations are unknown
+UNKNOWN_BATCH_SD = (0.005, 0.03)  # of a difference in accuracy, if batches and evaluations are unknown
 
 
 @dataclass(frozen=True)
@@ -63,7 +65,7 @@ class SeedNoise:
 
 def assume_seed_noise(config: TrialConfig) -> list[SeedNoise]:
     """The low and the high end of the noise for trials with these batches and evaluations."""
-    accuracy_sds = CUSTOM_TRAINER_SD if config.program.command else _assume_accuracy_sds(config)
+    accuracy_sds = _assume_accuracy_sds(config) if _has_known_batches(config) else UNKNOWN_BATCH_SD
     return [
         SeedNoise(
             {STEADY_SCORE: accuracy_sd, **dict.fromkeys(RATIO_ENDPOINTS, ratio_sd)},
@@ -75,9 +77,13 @@ def assume_seed_noise(config: TrialConfig) -> list[SeedNoise]:
 
 def bound_base_variance(config: TrialConfig, accuracy_sd: float) -> float:
     """The variance that `minrl claims` will allow for the base model's accuracy (`analysis.compare.base_noise`)."""
-    if config.program.command or config.evaluation.mean_of_sets:
+    if not _has_known_batches(config) or config.evaluation.mean_of_sets:
         return accuracy_sd**2 / 2
     return 0.25 / _count_final_responses(config)
+
+
+def _has_known_batches(config: TrialConfig) -> bool:
+    return "rollout.n" in get_trial_trainer(config).list_settings(config)
 
 
 def _assume_accuracy_sds(config: TrialConfig) -> list[float]:
@@ -141,7 +147,7 @@ def find_similar_runs(spec: SweepSpec, runs_dir: Path, uri: str | None = None) -
         try:
             plan = read_plan(folder) or EMPTY_PLAN
             is_same_sweep = folder.name in (spec.name, pilot) and plan.get("scale") == spec.scale
-            if is_same_sweep or (spec.program is None and has_same_settings(spec, plan)):
+            if is_same_sweep or (has_same_settings(spec, plan) and read_planned_trainer(plan) == spec.trainer):
                 yield load_sweep_runs(uri or default_tracking_uri(runs_dir), folder.name, METRICS, runs_dir=runs_dir)
         except (ConfigError, MachineError) as error:  # no metric yet, or what `minrl compare` reports
             log.debug("sweep %s shows no noise: %s", folder.name, error)

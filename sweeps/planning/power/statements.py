@@ -66,9 +66,9 @@ def _load_late_curve_values(figure: int, model: str, metric: str) -> pd.DataFram
 
 
 def is_length_covered(config: TrialConfig) -> bool:
-    """Whether the paper's effects may be assumed for runs of this length. That of a custom trainer is unknown."""
+    """Whether the paper's effects may be assumed for runs of this length."""
     batch = config.rollout.prompts_per_step * config.rollout.n
-    return not config.program.command and MIN_STEPS <= config.trainer.steps <= MAX_STEPS and batch >= MIN_BATCH
+    return MIN_STEPS <= config.trainer.steps <= MAX_STEPS and batch >= MIN_BATCH
 
 
 def assume_paper_effects(model: str, size: float = 1.0) -> pd.DataFrame:

@@ -18,9 +18,9 @@ from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated
 from minrl.records.copy_rules import find_private_files, find_secret_files
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.axes import list_axis_values
 from minrl.sweeps.planning.code import list_copied_files
 from minrl.sweeps.planning.trials import expand_to_trials, format_override
+from minrl.sweeps.trainers.built_in.axes import list_axis_values
 from minrl.sweeps.trainers.custom.command_files import find_files_of_all_commands, is_code
 from minrl.trainer.custom_code.dependencies import find_module_dependencies
 from minrl.trainer.custom_code.loading import find_module_file, is_python_file_name

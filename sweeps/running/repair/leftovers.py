@@ -11,7 +11,7 @@ from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated
 from minrl.records.abandoned import ABANDONED_DIR, describe_abandoned_files
-from minrl.records.directory import TrialRecord
+from minrl.records.directory import OUTPUT_DIR, TrialRecord
 from minrl.records.owner import HEARTBEAT_TIMEOUT_S, describe_owner, lock_trial_dir
 from minrl.records.repair import repair_trial_record
 from minrl.records.temporary_files import remove_leftover_files
@@ -19,7 +19,6 @@ from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.progress.views import ReadRows
 from minrl.sweeps.storage.trial import BASES_DIR
-from minrl.sweeps.trainers.custom.commands import OUTPUT_DIR
 
 MAX_LISTED_TRIALS = 4  # trials named in one line
 ORPHANS_WAIT_S = 30.0  # Ray ends the trials of a killed driver within a few seconds

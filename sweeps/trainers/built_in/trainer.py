@@ -1,20 +1,103 @@
 """minrl's own trainer."""
 
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
+from dataclasses import dataclass, replace
 from functools import cache
+from pathlib import Path
+from typing import Any, Self
 
+from minrl.config import TrialConfig
+from minrl.config.compose import flatten_config
+from minrl.config.run_names import RunDescription
+from minrl.config.setting_warnings import list_setting_warnings
 from minrl.core.code_copy import CodeCopy
 from minrl.core.garbage import freeze_imports
-from minrl.records.directory import TrialStatus
+from minrl.core.masking import mask_secrets
+from minrl.core.terminal import escape_unprintable
+from minrl.core.values import format_scalar
+from minrl.records.directory import TrialIdentity, TrialStatus
 from minrl.records.log import LOG_FILE
-from minrl.sweeps.trainers.interface import Attempt, Progress, Trainer
+from minrl.sweeps.grid.overrides import format_override
+from minrl.sweeps.grid.sweep_grid import Scalar, SweepGrid
+from minrl.sweeps.trainers.built_in.cells import build_checked_cells, iter_unchecked_configs
+from minrl.sweeps.trainers.built_in.needs import ForecastNeeds
+from minrl.sweeps.trainers.built_in.spelling import check_no_cut_text, check_unquoted_axis_values
+from minrl.sweeps.trainers.interface import Attempt, GridCell, Progress, Trainer
+from minrl.sweeps.trainers.needs import Needs
 from minrl.trainer.evaluation.named import NamedEvaluation
 from minrl.trainer.recording.code_copies import run_from_copy
+from minrl.trainer.recording.recipes import Recipe, build_recipe
+from minrl.trainer.trial.preflight import describe_planned_run, first_problem_and_prompt, summarize_data
 
 
+@dataclass(frozen=True)
 class BuiltInTrainer(Trainer):
     """Trains in the trial's process, with the settings of `minrl.config`."""
+
+    @classmethod
+    def read_settings(cls, content: Any, file: Path) -> Any:
+        return content
+
+    @classmethod
+    def from_file(cls, content: Mapping[str, Any], folder: Path) -> Self:
+        return cls()
+
+    def format_setting(self, name: str, value: Scalar) -> str:
+        return format_override(name, value)
+
+    def build_cells(
+        self, grid: SweepGrid, seeds: Sequence[int], missing: list[str] | None, runs_dir: Path | None
+    ) -> Iterator[GridCell]:
+        return build_checked_cells(grid, seeds, missing)
+
+    def iter_unchecked_configs(self, grid: SweepGrid, overrides: Sequence[str] = ()) -> Iterator[TrialConfig]:
+        return iter_unchecked_configs(grid, overrides)
+
+    def list_settings(self, config: TrialConfig) -> dict[str, str]:
+        return {key: format_scalar(value) for key, value in mask_secrets(flatten_config(config)).items()}
+
+    def check_file(self, grid: SweepGrid, file: Path) -> None:
+        check_unquoted_axis_values(grid, file)
+        check_no_cut_text(grid, file)
+
+    def check_data(self, config: TrialConfig) -> Sequence[str]:
+        return summarize_data(config).notes
+
+    def list_warnings(self, config: TrialConfig, trains_here: bool = True) -> list[str]:
+        return list_setting_warnings(config, trains_here)
+
+    def require_settings(self, grid: SweepGrid, feature: str, advice: str) -> None:
+        pass
+
+    def ask_consent(self, grid: SweepGrid, runs_dir: Path | None, is_given: bool) -> list[str]:
+        return []  # `build_cells` rejects modules that the user has not allowed
+
+    def build_recipes(self, cell: GridCell) -> dict[int, Recipe]:
+        first = build_recipe(next(iter(cell.configs.values())))  # all seeds have the same inputs
+        return {seed: replace(first, config=config) for seed, config in cell.configs.items()}
+
+    def describe_run(self, config: TrialConfig) -> RunDescription:
+        return describe_planned_run(config)
+
+    def describe_example(
+        self, config: TrialConfig, identity: TrialIdentity, path: Path, details: bool
+    ) -> tuple[str, str] | None:
+        """One whole prompt, and its reference. Control characters are escaped."""
+        if not details or (example := first_problem_and_prompt(config)) is None:
+            return None
+        problem, text = example
+        template_note = "as the model sees it"
+        if text is None:
+            template_note = "without the chat template, which is not available here"
+            text = "\n".join(f"{message['role']}: {message['content']}" for message in problem.messages)
+        text = escape_unprintable(text, but="\n")
+        if problem.answer:
+            text += "\n" + escape_unprintable(f"its reference answer: {problem.answer}")
+        return f"a prompt of {identity.run_name}, {template_note}", text
+
+    def estimate_needs(self, configs: Sequence[TrialConfig]) -> Needs:
+        return ForecastNeeds(configs)
 
     def use_code(self, code: CodeCopy) -> AbstractContextManager[None]:
         return run_from_copy(code)

@@ -1,21 +1,61 @@
 """The trainer of a sweep file with the key `command`."""
 
-from collections.abc import Generator, Sequence
-from contextlib import AbstractContextManager, closing, suppress
+from collections.abc import Generator, Mapping
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Any, Self
 
-from minrl.core.code_copy import CodeCopy, read_from_copy
-from minrl.core.errors import ConfigError, DamagedError
-from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.config import ProgramConfig, TrialConfig
+from minrl.config.compose import config_to_dict
+from minrl.config.setting_warnings import NO_PENALTY
+from minrl.core.errors import DamagedError
+from minrl.core.file_hashes import hash_files
+from minrl.core.masking import find_secrets, mask_secrets
+from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.records.log import LOG_FILE
-from minrl.sweeps.trainers.interface import Attempt, Progress, Trainer
-from minrl.trainer.evaluation.named import NamedEvaluation
+from minrl.sweeps.grid.sweep_grid import SweepGrid
+from minrl.sweeps.trainers.custom.base import CustomTrainer
+from minrl.sweeps.trainers.custom.command_files import describe_label, find_named_files
+from minrl.sweeps.trainers.custom.commands import format_shell_command, format_training_command
+from minrl.sweeps.trainers.custom.consent import ALLOW_COMMAND, confirm_command, require_command_consent
+from minrl.sweeps.trainers.custom.file_keys import COMMAND_KEYS, check_command_values, parse_program_config
+from minrl.sweeps.trainers.interface import Attempt, Progress
 
 
-class CommandTrainer(Trainer):
+class CommandTrainer(CustomTrainer):
     """Runs a shell command for each trial, and reads its logs."""
 
-    def use_code(self, code: CodeCopy) -> AbstractContextManager[None]:
-        return read_from_copy(code)
+    keys = COMMAND_KEYS
+
+    @classmethod
+    def from_file(cls, content: Mapping[str, Any], folder: Path) -> Self:
+        return cls(parse_program_config(content, folder))
+
+    def check_trial(self, config: TrialConfig, variant: str, runs_dir: Path) -> None:
+        check_command_values(config.program)
+        for command in (self.program.command, self.program.resume, self.program.evaluate):
+            format_shell_command(command, config, variant, runs_dir.resolve())  # rejects what cannot be passed
+
+    def list_warnings(self, config: TrialConfig, trains_here: bool = True) -> list[str]:
+        return _minimal_rl_warnings(config.program)
+
+    def ask_consent(self, grid: SweepGrid, runs_dir: Path | None, is_given: bool) -> list[str]:
+        if runs_dir is not None:
+            require_command_consent(self.program, grid, runs_dir, is_given)
+        elif not is_given:
+            confirm_command(self.program, grid)
+        return [ALLOW_COMMAND]
+
+    def hash_inputs(self, config: TrialConfig, variant: str) -> dict[str, str]:
+        return hash_files(find_named_files(config, variant)) | describe_label(config, variant)
+
+    def describe_example(
+        self, config: TrialConfig, identity: TrialIdentity, path: Path, details: bool
+    ) -> tuple[str, str] | None:
+        """The command as the shell gets it, but without secrets."""
+        command = format_training_command(config, identity.variant, path)
+        masked = mask_secrets(command, known=find_secrets(config_to_dict(config)))
+        return f"{identity.run_name} runs in {config.program.folder}", masked
 
     def train(self, attempt: Attempt) -> Progress:
         from minrl.sweeps.trainers.custom.run import run_custom_trainer  # only here, because it needs pandas
@@ -23,9 +63,6 @@ class CommandTrainer(Trainer):
         path = attempt.path
         statuses = run_custom_trainer(attempt.config, attempt.identity, path, path / LOG_FILE, attempt.tracking)
         return _report_new_steps(statuses, TrialRecord(path))
-
-    def evaluate(self, attempt: Attempt, evaluations: Sequence[NamedEvaluation]) -> Progress:
-        raise ConfigError(f"{attempt.identity.sweep} has a custom trainer: evaluate its models with the key `evaluate`")
 
 
 def _report_new_steps(statuses: Generator[TrialStatus], record: TrialRecord) -> Progress:
@@ -42,3 +79,12 @@ def _report_new_steps(statuses: Generator[TrialStatus], record: TrialRecord) -> 
             if last_step is not None and (last := record.status()) is not None and last.step != last_step:
                 yield last
         raise
+
+
+def _minimal_rl_warnings(program: ProgramConfig) -> list[str]:
+    """The warning `NO_PENALTY` for the sweep `minimal_rl` and its copies."""
+    text = " ".join([program.command or "", *program.values.values()])
+    is_released = "MINIMAL_RL" in text and program.values.get("estimator") == "reinforce_rej"
+    if is_released and "custom_reward_function" not in text:
+        return [f"{NO_PENALTY}: the variant reinforce_rej_pm1 of the built-in sweep minimal_rl has 1 and -1"]
+    return []

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import typer
 
+from minrl.config import ProgramConfig
 from minrl.config.external_trainer import list_command_placeholders
 from minrl.core.errors import ConfigError
 from minrl.core.file_hashes import hash_json
@@ -14,21 +15,19 @@ from minrl.core.files import write_atomically
 from minrl.core.masking import find_secrets, mask_secrets
 from minrl.core.terminal import escape_unprintable
 from minrl.sweeps.grid.sweep_grid import SweepGrid
-from minrl.sweeps.trainers.custom.file_keys import format_command_setting
+from minrl.sweeps.trainers.custom.settings import format_command_setting
 from minrl.trainer.custom_code.approved_hashes import ALLOWED_CODE_FILE, read_json_or_empty
 from minrl.trainer.recording.content_hashes import command_fingerprint
 
 ALLOW_COMMAND = "--allow-command"
 
 
-def require_command_consent(spec: SweepGrid, runs_dir: Path, allowed: bool) -> None:
+def require_command_consent(program: ProgramConfig, spec: SweepGrid, runs_dir: Path, allowed: bool) -> None:
     """Shows the command and asks the user, if there is a terminal. Raises `ConfigError` without consent.
 
     The runs folder stores the answer for this command with the same files, and the same values where they choose code.
     """
-    program = spec.program
-    assert program is not None
-    code = _list_executable_settings(spec)
+    code = _list_executable_settings(program, spec)
     agreed_to: list[object] = [command_fingerprint(program), program.resume, *code]
     if program.evaluate:
         agreed_to.append(program.evaluate)
@@ -36,7 +35,7 @@ def require_command_consent(spec: SweepGrid, runs_dir: Path, allowed: bool) -> N
     if spec.is_built_in or consent_key in read_json_or_empty(runs_dir / ALLOWED_CODE_FILE):
         return
     if not allowed:
-        confirm_command(spec)
+        confirm_command(program, spec)
     runs_dir.mkdir(parents=True, exist_ok=True)
     write_atomically(
         runs_dir / ALLOWED_CODE_FILE,
@@ -44,14 +43,13 @@ def require_command_consent(spec: SweepGrid, runs_dir: Path, allowed: bool) -> N
     )
 
 
-def confirm_command(spec: SweepGrid) -> None:
+def confirm_command(program: ProgramConfig, spec: SweepGrid) -> None:
     """Shows the command and asks. Raises `ConfigError` unless the answer is yes."""
-    source, program = spec.source, spec.program
-    assert program is not None
+    source = spec.source
     commands = [
         _format_for_consent(command) for command in (program.command, program.resume, program.evaluate) if command
     ]
-    code = [escape_unprintable(value) for value in _list_executable_settings(spec)]
+    code = [escape_unprintable(value) for value in _list_executable_settings(program, spec)]
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
         values = f" with {', '.join(code)}" if code else ""
         raise ConfigError(f"{source} runs the command `{commands[0]}`{values}: add {ALLOW_COMMAND} if you trust it")
@@ -68,10 +66,9 @@ def _format_for_consent(command: str) -> str:
     return escape_unprintable(mask_secrets(command) if are_plain else command)
 
 
-def _list_executable_settings(spec: SweepGrid) -> list[str]:
+def _list_executable_settings(program: ProgramConfig, spec: SweepGrid) -> list[str]:
     """The settings that name a program or script, or that a second shell reads, such as ``launcher=torchrun``."""
-    assert spec.program is not None
-    commands = spec.program.command or "", spec.program.resume or "", spec.program.evaluate or ""
+    commands = program.command or "", program.resume or "", program.evaluate or ""
     names = {field.name for command in commands for field in list_command_placeholders(command) if field.place.runs}
     settings = [*spec.overrides, *(override for overrides in spec.variants.values() for override in overrides)]
     settings += [format_command_setting(name, value) for name, values in spec.all_axes.items() for value in values]

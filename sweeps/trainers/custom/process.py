@@ -15,8 +15,9 @@ from typing import IO
 from minrl.config import TrialConfig
 from minrl.core.errors import MachineError
 from minrl.core.gpus import name_gpus_by_number, remove_amd_device_list
+from minrl.records.directory import OUTPUT_DIR
 from minrl.records.owner import COMMAND_LOCK_FILE
-from minrl.sweeps.trainers.custom.commands import OUTPUT_DIR, format_shell_command
+from minrl.sweeps.trainers.custom.commands import format_shell_command
 
 GUARD_SCRIPT = Path(__file__).with_name("guard.py")
 PORTS = range(20_000, 29_400)  # below those that Linux hands out, and below the usual ports of launchers

@@ -17,6 +17,7 @@ from minrl.records.abandoned import REASON_FILE, move_aside
 from minrl.records.checksums import CHECKSUMS_FILE, write_checksums
 from minrl.records.directory import (
     MIRROR_FILE,
+    OUTPUT_DIR,
     PROGRAM_KEY,
     TRAINED_KEY,
     LifecycleState,
@@ -37,7 +38,7 @@ from minrl.sweeps.trainers.custom.command_files import (
     record_input_files,
 )
 from minrl.sweeps.trainers.custom.command_origin import CommandOrigin
-from minrl.sweeps.trainers.custom.commands import OUTPUT_DIR, format_training_command, hash_evaluate_command
+from minrl.sweeps.trainers.custom.commands import format_training_command, hash_evaluate_command
 from minrl.sweeps.trainers.custom.logs import MetricsByStep, TrainerLogReader, merge_resumed_metrics
 from minrl.sweeps.trainers.custom.named_files import NamedFiles, StandInError
 from minrl.sweeps.trainers.custom.process import RunningCommand, start_trial_command, wait_for_previous_attempt

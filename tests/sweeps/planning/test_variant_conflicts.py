@@ -11,7 +11,7 @@ from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import load_spec, parse_spec
 from minrl.sweeps.grid.overrides import format_override
 from minrl.sweeps.planning.trials import expand_to_trials
-from minrl.sweeps.planning.variant_conflicts import check_presets_kept
+from minrl.sweeps.trainers.built_in.variant_conflicts import check_presets_kept
 from tests.sweeps.conftest import WriteSpec
 
 GRPO, DAPO, REINFORCE = ["algorithm=grpo"], ["algorithm=dapo"], ["algorithm=reinforce"]

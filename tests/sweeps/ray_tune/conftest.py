@@ -10,7 +10,7 @@ from rich.console import Console
 from minrl.core.host import HostMemory
 from minrl.core.machine_check import GIB
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.estimate import duration, host_memory
+from minrl.sweeps.planning.estimate import duration
 from minrl.sweeps.ray_tune import scheduling
 from minrl.sweeps.running.options import RunOptions
 from minrl.sweeps.running.plan_report import PlanReport
@@ -67,7 +67,9 @@ def lab(write_spec, tmp_path, monkeypatch):
     monkeypatch.setattr("minrl.trainer.trial.gpus.list_visible_gpus", lambda: {n: VisibleGpu(n) for n in "23"})
     monkeypatch.setattr(scheduling, "time", SimpleNamespace(monotonic=lambda: lab.now))
     monkeypatch.setattr(scheduling, "read_host_memory", lambda: lab.memory)
-    monkeypatch.setattr(host_memory, "estimate_largest_host_bytes", lambda configs: GIB if configs else None)
+    monkeypatch.setattr(
+        "minrl.trainer.trial.machine_needs.estimate_largest_host_bytes", lambda configs: GIB if configs else None
+    )
     for module in (scheduling, duration):
         monkeypatch.setattr(module, "available_cores", lambda: 8)
     return lab

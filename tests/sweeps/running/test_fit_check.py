@@ -13,7 +13,6 @@ from minrl.core.machine_check import GIB
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.sweeps.ray_tune.clusters.checks import _check_gpu_memory
-from minrl.sweeps.running import sweep_checks
 from minrl.trainer.trial import machine_needs
 from minrl.trainer.trial.forecast.estimate import estimate_gpu_memory_share
 from minrl.trainer.trial.forecast.memory_fit import AvailableGpus, find_gpu_misfit
@@ -27,8 +26,7 @@ MEDIUM = ["scale=one_gpu", "model=qwen2_5_math_1_5b"]
 
 @pytest.fixture
 def show_gpu(tmp_path, monkeypatch):
-    for module in (machine_needs, sweep_checks):
-        monkeypatch.setattr(module, "find_setup_problems", lambda configs: [])
+    monkeypatch.setattr(machine_needs, "find_setup_problems", lambda configs: [])
     monkeypatch.setattr(machine_needs, "read_host_memory", lambda: HostMemory(200 * GIB, 0))
     gpus = MockGpus(tmp_path, monkeypatch)
     return lambda gib: gpus.show(0, name="mock", total=round(gib * 1024))

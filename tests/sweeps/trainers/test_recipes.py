@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 
 import minrl
-from minrl.config.setting_warnings import list_setting_warnings
 from minrl.core import keys
 from minrl.records.directory import LifecycleState, TrialRecord
 from minrl.sweeps.file.spec import SPECS_DIR, find_sweep_file, load_spec
 from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.sweeps.trainers.custom.commands import format_training_command
 from minrl.sweeps.trainers.custom.run import run_custom_trainer
+from minrl.sweeps.trainers.registry import get_trial_trainer
 
 MAIN = """
 import json, os, pathlib, sys
@@ -134,4 +134,6 @@ def test_a_copy_of_minimal_rl_trains_with_rewards_of_one_and_minus_one(installed
     command = format_training_command(configs["reinforce_rej_pm1"], "reinforce_rej_pm1", tmp_path)
     printed = subprocess.check_output(["sh", "-ec", command], cwd=file.parent)
     assert json.loads(printed) == [{"score": 1, "acc": 1}, {"score": -1, "acc": 0}]
-    assert [variant for variant, config in configs.items() if list_setting_warnings(config)] == ["reinforce_rej"]
+    assert [variant for variant, config in configs.items() if get_trial_trainer(config).list_warnings(config)] == [
+        "reinforce_rej"
+    ]

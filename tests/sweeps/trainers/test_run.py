@@ -14,8 +14,8 @@ from minrl.config.external_trainer import ProgramConfig
 from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord
 from minrl.records.stop_request import request_stop
 from minrl.sweeps.trainers.custom import guard
-from minrl.sweeps.trainers.custom.commands import build_configs_by_seed
 from minrl.sweeps.trainers.custom.run import run_custom_trainer
+from tests.command_configs import build_command_config
 
 pytestmark = pytest.mark.long
 
@@ -25,7 +25,7 @@ COMMAND = "python trainer.py --seed {seed} --out {dir} --bonus {bonus} --end {en
 def trial(folder: Path, end: str, resume: str | None = None) -> TrialConfig:
     shutil.copy(Path(__file__).with_name("trainer.py"), folder)
     program = ProgramConfig(COMMAND, resume, "jsonl:", str(folder))
-    return build_configs_by_seed(program, ["bonus=0.25", f"end={end}"], {}, [], [3])[3]
+    return build_command_config(program, ["bonus=0.25", f"end={end}"], 3)
 
 
 def run(config: TrialConfig, path: Path, until: int | None = None) -> LifecycleState:
@@ -52,7 +52,7 @@ def test_logged_metrics_are_recorded_under_minrl_names(tmp_path: Path) -> None:
 def test_a_trainer_that_uses_ray_does_not_join_the_sweeps(tmp_path: Path) -> None:
     program = ProgramConfig('test "$RAY_ADDRESS" = local && ' + COMMAND, None, "jsonl:", str(tmp_path))
     shutil.copy(Path(__file__).with_name("trainer.py"), tmp_path)
-    (config,) = build_configs_by_seed(program, ["bonus=0", "end=''"], {}, [], [3]).values()
+    config = build_command_config(program, ["bonus=0", "end=''"], 3)
     assert run(config, tmp_path / "trial") is LifecycleState.done
 
 

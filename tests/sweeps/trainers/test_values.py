@@ -15,7 +15,6 @@ from minrl.core.errors import ConfigError
 from minrl.records.directory import TrialRecord
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, load_spec
 from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials, find_differing_settings
-from minrl.sweeps.trainers.custom.consent import require_command_consent
 from tests.config.test_external_trainer import odd_values
 from tests.in_process import run_minrl
 
@@ -26,6 +25,10 @@ import json, pathlib, sys
 pathlib.Path(sys.argv[2], "got").write_text(json.dumps(sys.argv[3:]))
 pathlib.Path(sys.argv[2], "log.jsonl").write_text('{"step": 1, "accuracy": 0.5}')
 """
+
+
+def require_command_consent(sweep, runs_dir, allowed):
+    sweep.trainer.ask_consent(sweep, runs_dir, allowed)
 
 
 def spec(folder: Path, settings: str, command: str = COMMAND) -> SweepSpec:

@@ -24,6 +24,7 @@ from minrl.sweeps.planning.estimate.needs import estimate_local_seconds
 from minrl.sweeps.planning.estimate.totals import describe_cost
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.planning.trials import PlannedTrial, build_plan, expand_to_trials, write_plan
+from minrl.sweeps.trainers.custom.command_trainer import CommandTrainer
 from tests.model_configs import write_model_config
 
 PLANNED = TrialRow("grpo", 0, {}, "id", Path("x"), TrialState.planned, 0, 10)
@@ -132,7 +133,7 @@ def test_training_evaluation_and_overhead_are_timed_separately(tmp_path: Path) -
 
 def test_a_custom_trainer_gives_no_speed_measurement(tmp_path: Path) -> None:
     program = ProgramConfig("train {seed}", folder=str(tmp_path))
-    other = SweepSpec("other.yaml", "other", {"a": ()}, (0, 1), program=program)
+    other = SweepSpec("other.yaml", "other", {"a": ()}, (0, 1), trainer=CommandTrainer(program))
     _end(tmp_path, other, 30.0, available_cores())
     assert estimate_local_seconds(_trials("mine"), tmp_path) is None
     _end(tmp_path, _spec("earlier"), 30.0, available_cores())

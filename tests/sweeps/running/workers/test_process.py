@@ -13,8 +13,8 @@ from minrl.config import ProgramConfig
 from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord
 from minrl.sweeps.running.job import TrialJob
 from minrl.sweeps.running.workers.process import PROCESS_DIED_MESSAGE, TrialProcess, TrialProcessResult
-from minrl.sweeps.trainers.custom.commands import build_configs_by_seed
 from minrl.trainer.recording.input_hashes import hash_trial_inputs
+from tests.command_configs import build_command_config
 
 pytestmark = pytest.mark.long
 
@@ -22,7 +22,7 @@ COMMAND = """echo '{{"step": 1, "loss": {seed}}}' > {dir}/log.jsonl"""
 
 
 def job(folder: Path, seed: int) -> TrialJob:
-    config = build_configs_by_seed(ProgramConfig(COMMAND, None, "jsonl:", str(folder)), [], {}, [], [seed])[seed]
+    config = build_command_config(ProgramConfig(COMMAND, None, "jsonl:", str(folder)), [], seed)
     identity = TrialIdentity("mine", "a", seed, str(seed) * 16)
     return TrialJob(
         config, identity, "", folder / str(seed), folder, None, folder / "stop", inputs=hash_trial_inputs(config)

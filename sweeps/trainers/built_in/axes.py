@@ -13,8 +13,7 @@ from minrl.config.preset_files import PRESET_GROUPS
 from minrl.config.schema import REWARD_SETTINGS
 from minrl.config.unused_settings import is_setting_unused
 from minrl.core.errors import ConfigError
-from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.grid.sweep_grid import Scalar
+from minrl.sweeps.grid.sweep_grid import Scalar, SweepGrid
 from minrl.trainer.custom_code.parameter_defaults import may_take_parameter
 from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
 
@@ -34,13 +33,13 @@ def list_combinations(axes: Mapping[str, Sequence[Scalar]]) -> list[dict[str, Sc
     return [dict(zip(axes, values, strict=True)) for values in itertools.product(*axes.values())]
 
 
-def list_axis_values(spec: SweepSpec) -> dict[str, list[dict[str, Scalar]]]:
+def list_axis_values(spec: SweepGrid) -> dict[str, list[dict[str, Scalar]]]:
     """For each variant, the values of the axes in each of its trials of one seed.
 
     An axis that no variant uses stays in all of them, whose checks then report it.
     """
     grids = {variant: list_combinations(spec.get_variant_axes(variant)) for variant in spec.variants}
-    if spec.program is not None or all(key in _ALWAYS_USED for key in spec.axes):  # a command uses all its settings
+    if all(key in _ALWAYS_USED for key in spec.axes):
         return grids
     used = {variant: _list_used_axes(spec, variant, grid) for variant, grid in grids.items()}
     used_anywhere = {key for by_cell in used.values() for keys in by_cell for key in keys}
@@ -58,7 +57,7 @@ def list_axis_values(spec: SweepSpec) -> dict[str, list[dict[str, Scalar]]]:
     return distinct
 
 
-def _list_used_axes(spec: SweepSpec, variant: str, grid: Sequence[AxisValues]) -> list[set[str]]:
+def _list_used_axes(spec: SweepGrid, variant: str, grid: Sequence[AxisValues]) -> list[set[str]]:
     """For each combination, the axes whose setting is used there, or at another value of that axis."""
     optional = [key for key in spec.axes if key not in _ALWAYS_USED and key not in spec.own_axes.get(variant, {})]
     configs: dict[str, TrialConfig | None] = {}
@@ -79,7 +78,7 @@ def _name_line(values: AxisValues, axis: str) -> str:
     return repr((axis, [value for key, value in values.items() if key != axis]))
 
 
-def _try_compose(spec: SweepSpec, variant: str, values: AxisValues) -> TrialConfig | None:
+def _try_compose(spec: SweepGrid, variant: str, values: AxisValues) -> TrialConfig | None:
     """None if the trial is invalid. Its mistake is reported when it is planned."""
     try:
         config = compose(spec.list_trial_overrides(variant, values))

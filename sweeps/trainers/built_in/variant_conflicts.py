@@ -22,9 +22,8 @@ from minrl.config.reward_choice import needs_negative_rewards
 from minrl.core.errors import ConfigError
 from minrl.core.masking import mask_secrets
 from minrl.core.values import format_scalar
-from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.grid.overrides import format_override, format_override_value
-from minrl.sweeps.grid.sweep_grid import Scalar
+from minrl.sweeps.grid.sweep_grid import Scalar, SweepGrid
 
 # If any preset of a sweep changes one key of a row, the row also defines the other presets: Reinforce has no baseline,
 # and Dr. GRPO has no normalization, although these are the defaults.
@@ -54,22 +53,17 @@ class _OutsideSetting:
         return f"the axis {self.key}" if self.is_axis else f"the shared {self.text}"
 
 
-def check_axes_keep_own_settings(spec: SweepSpec, variant: str) -> None:
-    """Raises `ConfigError` if an axis would replace a setting of the variant. Tuning does this on purpose."""
-    if spec.is_tuning:
-        return
+def check_axes_keep_own_settings(spec: SweepGrid, variant: str) -> None:
+    """Raises `ConfigError` if an axis would replace a setting of the variant."""
     for override in spec.variants[variant]:
-        is_single = spec.program is not None or override_key(override) in PRESET_GROUPS
-        for key in [override_key(override)] if is_single else flatten_override(override):
+        is_preset = override_key(override) in PRESET_GROUPS
+        for key in [override_key(override)] if is_preset else flatten_override(override):
             for axis in spec.get_variant_axes(variant):
-                if key == axis or (not is_single and axis not in PRESET_GROUPS and _overlap(key, axis)):
-                    raise ConfigError(
-                        f"the axis {axis} would replace its {mask_secrets(override)}. Remove it from the variant. To "
-                        f"keep it, give the axis only to other variants: axes: {{VARIANT: {{{axis}: [...]}}}}"
-                    )
+                if key == axis or (not is_preset and axis not in PRESET_GROUPS and _overlap(key, axis)):
+                    spec.reject_replaced_setting(override, axis)
 
 
-def check_presets_kept(spec: SweepSpec, variant: str, axes: Mapping[str, Scalar], config: TrialConfig) -> None:
+def check_presets_kept(spec: SweepGrid, variant: str, axes: Mapping[str, Scalar], config: TrialConfig) -> None:
     """Raises `ConfigError` if a shared setting or an axis replaces a value of a preset that the variant names.
 
     A preset on an axis is protected from shared settings, but may be crossed with other axes. The variant's own axes
@@ -103,7 +97,7 @@ def _check_penalty_kept(setting: _OutsideSetting, config: TrialConfig) -> None:
         )
 
 
-def _suggest_repair(spec: SweepSpec, setting: _OutsideSetting, kept: str, preset: str, is_on_axis: bool) -> str:
+def _suggest_repair(spec: SweepGrid, setting: _OutsideSetting, kept: str, preset: str, is_on_axis: bool) -> str:
     group = override_key(preset)
     if all(preset in overrides for overrides in spec.variants.values()):
         return f"To change this preset in all trials, move {preset} from the variants to overrides"
@@ -115,7 +109,7 @@ def _suggest_repair(spec: SweepSpec, setting: _OutsideSetting, kept: str, preset
 
 
 def _list_outside_settings(
-    spec: SweepSpec, own: Sequence[str], axes: Mapping[str, Scalar]
+    spec: SweepGrid, own: Sequence[str], axes: Mapping[str, Scalar]
 ) -> Iterator[_OutsideSetting]:
     """The single values that reach the variant's trial, and that the variant does not set itself."""
     own_values = _flatten_single_settings(own)
@@ -132,7 +126,7 @@ def _flatten_single_settings(overrides: Sequence[str]) -> dict[str, Any]:
     return {key: value for override in singles for key, value in flatten_override(override).items()}
 
 
-def _find_defining_values(spec: SweepSpec, group: str, name: str) -> dict[str, Any]:
+def _find_defining_values(spec: SweepGrid, group: str, name: str) -> dict[str, Any]:
     keys = set(_list_changed_keys(spec.scale, group, name))
     if group == "algorithm":
         named = [list_preset_choices([*spec.overrides, *own]).get(group) for own in spec.variants.values()]
