@@ -5,7 +5,7 @@ The table in docs/reference/sweeps.md and the schema for editors are generated f
 
 from minrl.core.schemas import DIALECT, Schema, mapping_with_keys
 from minrl.core.seeds import MAX_SEED
-from minrl.sweeps.grid.keys import AMOUNT, TIME, SweepKey
+from minrl.sweeps.grid.keys import AMOUNT, TEXT, TIME, SweepKey
 from minrl.sweeps.grid.values import MAX_RETRIES, MAX_TRIALS
 from minrl.sweeps.trainers.registry import TRAINERS
 
