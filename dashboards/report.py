@@ -109,7 +109,8 @@ def _list_document_requests(session: DashboardSession) -> Iterator[tuple[str, di
                 yield "changes", {"point": cell, "beside": other}
     for step in reversed(_get_document_list(session, "samples", "steps")):  # the last one is still cached
         yield "samples", {"step": str(step)}
-    yield "samples", {"source": TRAINING}
+    for source in _get_document_list(session, "samples", "sources"):
+        yield "samples", {"source": source}
     for step in select_evenly(_get_document_list(session, "samples", "steps", source=TRAINING), MAX_TRAINING_STEPS):
         yield "samples", {"source": TRAINING, "step": str(step)}
 

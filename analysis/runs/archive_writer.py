@@ -81,7 +81,7 @@ def write_archive(
     members: dict[str, bytes] = {}
     entries = []
     for runs in sources:
-        entry, files = _serialize_sweep(runs, metric_keys, [*folders, *list_evaluation_folders(runs)])
+        entry, files = _serialize_sweep(runs, metric_keys, [*folders, *list_evaluation_folders(runs, samples)])
         members |= files | _read_private_files(runs, logs, code)
         entries.append(entry)
     return _write_zip_with_manifest(path, entries, members, replace)

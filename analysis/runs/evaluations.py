@@ -13,6 +13,7 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError, did_you_mean
 
 HEADLINE = ""  # in place of a name: the evaluation whose metrics have no prefix
+_ALL_FOLDERS = (*keys.FINAL_FOLDERS, keys.RESPONSES_FOLDER)
 
 
 class LoggedEvaluation(NamedTuple):
@@ -74,16 +75,17 @@ def select_evaluation(runs: Runs, name: str) -> Runs:
     return replace(runs, runs=table, metrics=metrics.reset_index(drop=True))
 
 
-def list_evaluation_folders(runs: Runs) -> list[str]:
+def list_evaluation_folders(runs: Runs, with_responses: bool = False) -> list[str]:
     """The folders with the results on each problem, for the planned evaluation and the named ones."""
     names = [None, *list_evaluation_names(runs)]
-    return [keys.evaluation_key(name, folder) for name in names for folder in keys.FINAL_FOLDERS]
+    folders = _ALL_FOLDERS if with_responses else keys.FINAL_FOLDERS
+    return [keys.evaluation_key(name, folder) for name in names for folder in folders]
 
 
 def find_stored_folder(folder: str, runs: Runs, run_id: str) -> str:
     """Where the store has a run's tables of `folder`, such as ``final`` or ``evaluations/svamp/final``."""
     name, section = keys.split_evaluation_key(folder)
-    entry = read_logged_evaluations(runs)[run_id].get(name or HEADLINE) if section in keys.FINAL_FOLDERS else None
+    entry = read_logged_evaluations(runs)[run_id].get(name or HEADLINE) if section in _ALL_FOLDERS else None
     return folder if entry is None or entry.folder is None else entry.folder + section
 
 

@@ -5,7 +5,10 @@ from collections.abc import Collection, Sequence
 import pandas as pd
 
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.evaluations import list_evaluation_names
 from minrl.analysis.runs.step_tables import StepSelector, read_step_tables
+from minrl.core import keys
+from minrl.core.errors import ConfigError, did_you_mean
 
 # Folders of a run's artifacts.
 SAMPLES_FOLDER, SOLVED_FOLDER, FINAL_FOLDER, AVERAGED_FOLDER = ("samples", "eval", "final", "averaged")
@@ -28,6 +31,31 @@ def read_training_groups(
 ) -> pd.DataFrame:
     """Like `read_samples`, for training responses, with the columns of `records.samples.GroupRow`."""
     return read_step_tables(GROUPS_FOLDER, "training responses", sources, seeds, step)
+
+
+def read_benchmark_responses(
+    sources: Sequence[Runs], benchmark: str, seeds: Collection[int] | None = None
+) -> pd.DataFrame:
+    """Like `read_samples`, for an evaluation after training, with the columns of `records.samples.ResponseRow`.
+
+    benchmark: a name from `list_response_folders`, perhaps with a part of it, as in ``final/math500``.
+    """
+    name, _, part = benchmark.partition("/")
+    folders = {known: folder for runs in sources for known, folder in list_response_folders(runs).items()}
+    if name not in folders:
+        raise ConfigError(f"unknown benchmark {name!r}{did_you_mean(name, list(folders))}: write {', '.join(folders)}")
+    table = read_step_tables(folders[name], f"responses on {name}", sources, seeds)
+    parts = table["benchmark"].map(keys.task_set_name)
+    if part and part not in set(parts):
+        raise ConfigError(f"{name} has no benchmark {part!r}: it has {', '.join(dict.fromkeys(parts))}")
+    return table[parts == part].reset_index(drop=True) if part else table
+
+
+def list_response_folders(runs: Runs) -> dict[str, str]:
+    """Where the responses of each evaluation after training are, by its name. The planned one is "final"."""
+    named = {name: keys.evaluation_key(name, keys.RESPONSES_FOLDER) for name in list_evaluation_names(runs)}
+    planned = keys.PLANNED_EVALUATION
+    return {f"({planned})" if planned in named else planned: keys.RESPONSES_FOLDER, **named}
 
 
 def read_solved_problems(sources: Sequence[Runs], step: StepSelector = "last") -> pd.DataFrame:

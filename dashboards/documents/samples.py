@@ -12,8 +12,8 @@ import pandas as pd
 from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.runs.frames import format_grid_cells
 from minrl.analysis.runs.replicates import BASE_SEED
-from minrl.analysis.runs.samples import GROUPS_FOLDER, SAMPLES_FOLDER, read_samples, read_training_groups
-from minrl.analysis.runs.step_tables import list_recorded_steps
+from minrl.analysis.runs.samples import GROUPS_FOLDER, SAMPLES_FOLDER, list_response_folders
+from minrl.analysis.runs.step_tables import StepSelector, list_recorded_steps, read_step_tables
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents.json_values import parse_int_parameter, to_json_numbers
@@ -21,29 +21,36 @@ from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 
 CORRECT = "correct"
 TRAINING = "training"
+BENCHMARK_PREFIX = "benchmark:"  # before the name of an evaluation after training
 PER_TOKEN_COLUMNS = ("logprobs", "entropies", "ref_logprobs")  # one number for each token
 NUMBER_COLUMNS = ("reward", "advantage", "advantage_min", "advantage_max", "score", "tokens")
+_IDENTITY_COLUMNS = ("point", "base", "weights", "greedy", "problem_id", "sample_index")
+_DESCRIPTIONS = {SAMPLES_FOLDER: "samples", GROUPS_FOLDER: "training responses"}
 ResultByProblem = Mapping[tuple[str, str], float | None]  # (problem, point): share of correct responses, or mean score
 
 
 def samples(
     session: DashboardSession, step: str | None = None, seed: str | None = None, source: str | None = None
 ) -> dict[str, Any]:
-    """Recorded responses at one step, for one seed: of an evaluation, or with source="training" of training.
+    """Recorded responses at one step, for one seed: of the held-out curve, or of another `source`.
 
+    sources: the others that have responses: "training", and each evaluation after training, as "benchmark:svamp".
     steps, seeds: all that were recorded. step, seed: the shown ones; by default the last step and the first seed.
-    hasTraining: whether this seed has training responses. measure: "accuracy", or "score" if verdicts mean nothing.
+    measure: "accuracy", or "score" if verdicts mean nothing.
     heldout: the number of problems in an evaluation, of which only some are recorded; None if unknown.
     problems: id, prompt, answer, groups. A group has point, before (the base model's result, if known) and responses.
     A response has text, verdict, kept, finish, `NUMBER_COLUMNS`, parts (of the score, by name), and prompt if it has
     another one than its problem. It also has the lists pieces (the text of each token), logprobs, entropies and
-    ref_logprobs (nats), which are empty for training and in files of earlier versions. An episode also has turns, each
-    with text, forced, tokens (their number), calls and reply.
+    ref_logprobs (nats), which only the held-out curve fills. An episode also has turns, each with text, forced, tokens
+    (their number), calls and reply. After training, a response has greedy, and a group has base, the responses of its
+    base model.
     """
-    if source not in (None, TRAINING):
-        raise ConfigError(f"unknown source {source!r}: leave it out, or give {TRAINING}")
     snapshot = session.get_snapshot()
-    folder = GROUPS_FOLDER if source else SAMPLES_FOLDER
+    folders = _list_source_folders(snapshot)
+    if source is not None and source not in folders:
+        raise ConfigError(f"unknown source {source!r}: leave it out, or give {' or '.join(folders)}")
+    folder = SAMPLES_FOLDER if source is None else folders[source]
+    is_after_training = source not in (None, TRAINING)
     seeds = sorted({int(value) for value in snapshot.runs.runs["seed"]})
     candidates = seeds if seed is None else [parse_int_parameter(seed, "seed")]
     selected_seed = next((each for each in candidates if any(_list_recorded_steps(snapshot, folder, each))), None)
@@ -51,11 +58,13 @@ def samples(
         hint = (
             "`minrl export --samples` writes an archive that has them"
             if not session.live_sweep_names
-            else f"they come with a trial's first {'step' if source else 'evaluation'}"
+            else f"they come with a trial's first {'step' if source == TRAINING else 'evaluation'}"
         )
         raise ConfigError(f"no responses are recorded {'here' if seed is None else f'for seed {seed}'}: {hint}")
     steps = sorted({step for steps in _list_recorded_steps(snapshot, folder, selected_seed) for step in steps})
-    selected_step = steps[-1] if step is None else parse_int_parameter(step, "step")
+    if is_after_training:  # each run has only its last step
+        steps = steps[-1:]
+    selected_step = steps[-1] if step is None or is_after_training else parse_int_parameter(step, "step")
     heldout = snapshot.runs.runs["heldout"].max()
     return {
         "steps": steps,
@@ -63,16 +72,23 @@ def samples(
         "step": selected_step,
         "seed": selected_seed,
         "source": source,
-        "hasTraining": any(_list_recorded_steps(snapshot, GROUPS_FOLDER, selected_seed)),
+        "sources": [name for name in folders if any(_list_recorded_steps(snapshot, folders[name], selected_seed))],
         "measure": "accuracy" if choose_runs_measure(snapshot.runs).is_share else "score",
         "heldout": None if pd.isna(heldout) else int(heldout),
-        "problems": _group_responses_by_problem(snapshot, folder, selected_seed, selected_step, steps[0]),
+        "problems": _group_responses_by_problem(
+            snapshot, folder, selected_seed, "last" if is_after_training else selected_step, steps[0]
+        ),
     }
+
+
+def _list_source_folders(snapshot: RunsSnapshot) -> dict[str, str]:
+    evaluations = (item for runs in snapshot.sources for item in list_response_folders(runs).items())
+    return {TRAINING: GROUPS_FOLDER, **{BENCHMARK_PREFIX + name: folder for name, folder in evaluations}}
 
 
 @lru_cache(maxsize=1)  # a report asks for the last step several times
 def _group_responses_by_problem(
-    snapshot: RunsSnapshot, folder: str, seed: int, step: int, first_step: int
+    snapshot: RunsSnapshot, folder: str, seed: int, step: StepSelector, first_step: int
 ) -> list[dict[str, Any]]:
     table = _read_responses(snapshot, folder, seed, step)
     initial = _compute_result_by_problem(snapshot, seed, first_step) if folder == SAMPLES_FOLDER else {}
@@ -84,27 +100,29 @@ def _group_responses_by_problem(
         problem = problems.setdefault(problem_id, new_problem)
         new_group: dict[str, Any] = {"point": cell, "before": initial.get((problem_id, cell)), "responses": []}
         response = _serialize_response(row) | ({} if prompt == problem["prompt"] else {"prompt": prompt})
-        problem["groups"].setdefault(cell, new_group)["responses"].append(response)
+        role = "base" if row.get("weights") == keys.BASE_WEIGHTS else "responses"
+        problem["groups"].setdefault(cell, new_group).setdefault(role, []).append(response)
     return [{**problem, "groups": list(problem["groups"].values())} for problem in problems.values()]
 
 
-@lru_cache(maxsize=4)
+@lru_cache(maxsize=64)
 def _list_recorded_steps(snapshot: RunsSnapshot, folder: str, seed: int) -> Sequence[Sequence[int]]:
     """The steps with recorded responses of a seed, for each sweep."""
     return [list_recorded_steps(folder, runs, [seed]) for runs in snapshot.sources]
 
 
 @lru_cache(maxsize=2)  # the first step is needed together with every other step
-def _read_responses(snapshot: RunsSnapshot, folder: str, seed: int, step: int) -> pd.DataFrame:
+def _read_responses(snapshot: RunsSnapshot, folder: str, seed: int, step: StepSelector) -> pd.DataFrame:
     """Reads the responses, each with its grid cell. A trial that two sweeps share counts once."""
     steps_by_sweep = zip(snapshot.sources, _list_recorded_steps(snapshot, folder, seed), strict=True)
-    read = read_samples if folder == SAMPLES_FOLDER else read_training_groups
+    recorded = [runs for runs, steps in steps_by_sweep if step in steps or (steps and step == "last")]
     tables = []
-    for runs in [runs for runs, steps in steps_by_sweep if step in steps] or snapshot.sources:
-        responses = read([runs], [seed], step)
+    for runs in recorded or snapshot.sources:
+        responses = read_step_tables(folder, _DESCRIPTIONS.get(folder, "responses"), [runs], [seed], step)
         axes = [axis for axis in runs.axes if axis != BASE_SEED]
         tables.append(responses.assign(point=format_grid_cells(responses, axes)))
-    return pd.concat(tables, ignore_index=True).drop_duplicates(["point", "base", "problem_id", "sample_index"])
+    table = pd.concat(tables, ignore_index=True)
+    return table.drop_duplicates([name for name in _IDENTITY_COLUMNS if name in table])
 
 
 def _compute_result_by_problem(snapshot: RunsSnapshot, seed: int, step: int) -> ResultByProblem:
@@ -146,7 +164,7 @@ def _serialize_response(row: Mapping[Any, Any]) -> dict[str, Any]:
         "text": row["response"],
         "verdict": row["verdict"],
         "finish": row["finish_reason"],
-        "kept": bool(row["kept"]),
+        **{name: bool(row[name]) for name in ("kept", "greedy") if name in row},
         "pieces": token_texts,
         **{name: row[name] for name in NUMBER_COLUMNS},
         "parts": {name: to_json_numbers([value])[0] for name, value in keys.extract_score_parts(row).items()},

@@ -18,7 +18,7 @@ from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.completeness import get_trial_states
 from minrl.analysis.runs.methods import find_methods
 from minrl.analysis.runs.resolved_sources import ResolvedSources
-from minrl.analysis.runs.samples import read_samples, read_training_groups
+from minrl.analysis.runs.samples import read_benchmark_responses, read_samples, read_training_groups
 from minrl.analysis.runs.step_tables import StepSelector
 from minrl.api import claim_tests, comparing, drawing, figure_sets
 from minrl.api.arguments import PathLike, as_string_list, format_number_list, optional_output_path
@@ -113,6 +113,7 @@ class Study(StudyRuns):
         step: StepSelector = "last",
         *,
         training: bool = False,
+        benchmark: str | None = None,
     ) -> pd.DataFrame:
         """Reads the responses that trials have saved.
 
@@ -121,6 +122,8 @@ class Study(StudyRuns):
             seeds: The seeds to include. Defaults to all.
             step: A recorded step, "last" for the last one of each run, or "all".
             training: Reads the groups of training steps instead of the responses of evaluations.
+            benchmark: Reads the responses on this benchmark after training, of each run and of its base model.
+                "final" is the planned evaluation.
 
         Returns:
             One row per response, with these columns.
@@ -131,9 +134,11 @@ class Study(StudyRuns):
             - reward, advantage, kept: the advantage is NaN if the algorithm rejects the response.
             - token_ids, logprobs, entropies: in evaluations, arrays [T] for T tokens. The last two are in nats.
             - tokens, advantage_min, advantage_max: in training, T and the extremes of the tokens' advantages.
+            - weights, greedy, benchmark, tokens: on a benchmark, instead of the three lines above. `weights` is
+              averaged, last or base.
 
         Raises:
-            ConfigError: If a variant is unknown, or the runs or the archive have no responses.
+            ConfigError: If a variant or the benchmark is unknown, or the runs or the archive have no responses.
 
         Example:
             >>> samples = study.samples("grpo", seeds=[0], step=10)
@@ -151,6 +156,10 @@ class Study(StudyRuns):
                 for source in sources
                 if (selected := select_present_variants(source, variant_names)) is not None
             )
+        if benchmark is not None:
+            if training or step != "last":
+                raise ConfigError("a benchmark has responses only after training: leave out step and training")
+            return read_benchmark_responses(sources, benchmark, seeds)
         if training:
             return read_training_groups(sources, seeds, step)
         return read_samples(sources, seeds, step)

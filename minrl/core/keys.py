@@ -220,6 +220,9 @@ EVALUATIONS = "evaluations"  # followed by /<name>/: the metrics and the folder 
 PLANNED_SECTIONS = ("final/", "averaged/", "base_final/")  # those of the planned final evaluation
 AFTER_TRAINING = (*PLANNED_SECTIONS, f"{EVALUATIONS}/")
 FINAL_FOLDERS = ("final", "averaged")  # in a trial's folder: which problems the final evaluation solved
+RESPONSES_FOLDER = "responses"  # next to these: some responses of that evaluation
+PLANNED_EVALUATION = "final"  # its name among those that a sweep adds
+BASE_WEIGHTS = "base"  # in the column `weights` of these responses
 
 
 LATE_SHARE = 0.25  # "late" means the last quarter of the steps, as in all statements about the paper's claims
@@ -348,7 +351,7 @@ def evaluation_key(name: str | None, key: str) -> str:
 
 def split_evaluation_key(key: str) -> tuple[str | None, str]:
     """The arguments of `evaluation_key` that give this key."""
-    match = re.fullmatch(rf"{EVALUATIONS}/([^/]+)/((?:final|averaged|base_final)(?:/.+)?)", key)
+    match = re.fullmatch(rf"{EVALUATIONS}/([^/]+)/((?:final|averaged|base_final|{RESPONSES_FOLDER})(?:/.+)?)", key)
     return (match[1], match[2]) if match else (None, key)
 
 

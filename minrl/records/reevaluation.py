@@ -1,14 +1,14 @@
 """The evaluations of a trained policy, with more responses than the evaluations during training.
 
 A trial runs its planned one at its end (`evaluation.final_k`). That writes separate files, so the training metrics do
-not change: evaluation.json, final/step_<k>.parquet and averaged/step_<k>.parquet. Each named evaluation has the same
-files in its own folder, and its metrics are read with the prefix of `keys.evaluation_key`.
+not change: evaluation.json, and step_<k>.parquet in final/, averaged/ and responses/. Each named evaluation has
+the same files in its own folder, and its metrics are read with the prefix of `keys.evaluation_key`.
 """
 
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from minrl.core import keys
 from minrl.core.errors import DamagedError, make_damaged_error
@@ -25,6 +25,9 @@ from minrl.records.directory import (
     TrialRecord,
 )
 from minrl.records.upgrade import has_replaced_evaluation, upgrade_replaced_key
+
+if TYPE_CHECKING:  # it brings pyarrow
+    from minrl.records.samples import ResponseRow
 
 FINAL_EVAL_FILE = "evaluation.json"
 FINGERPRINT_KEY = "fingerprint"  # among the settings of a named evaluation
@@ -86,12 +89,14 @@ def write_final_evaluation(
     settings: Mapping[str, Any],
     groups: Sequence[Group],
     averaged: Sequence[Group] = (),
+    responses: Sequence[ResponseRow] = (),
 ) -> None:
     """Replaces an earlier evaluation. MLflow then gets a new run, because it keeps every value of a metric.
 
     `groups` are those of the last policy, `averaged` those of the averaged weights.
     """
     # Imported here, because it brings pyarrow, which reading does not need.
+    from minrl.records.samples import write_responses
     from minrl.records.solve_counts import write_solve_counts
 
     keep_final_evaluation(record, "a new evaluation replaces the last one")
@@ -103,6 +108,10 @@ def write_final_evaluation(
             write_solve_counts(record.path / folder / f"step_{line.step}.parquet", graded_groups)
         else:
             shutil.rmtree(record.path / folder, ignore_errors=True)
+    shutil.rmtree(record.path / keys.RESPONSES_FOLDER, ignore_errors=True)
+    if responses:
+        (record.path / keys.RESPONSES_FOLDER).mkdir()
+        write_responses(record.path / keys.RESPONSES_FOLDER / f"step_{line.step}.parquet", responses)
     write_final_metrics(record, line, settings)
 
 

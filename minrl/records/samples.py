@@ -1,4 +1,4 @@
-"""Sampled groups as Parquet files: those of evaluations with the numbers of every token, and those of training."""
+"""Responses as Parquet files: of the held-out curve with the numbers of every token, of training, and of benchmarks."""
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
@@ -86,6 +86,32 @@ class GroupRow:
     turns: str | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class ResponseRow:
+    """One response of an evaluation after training. Its fields are those of `GroupRow`, and:
+
+    - `weights`: "averaged" or "last" for those that give the trial's result, and "base" for its base model
+    - `greedy`: whether it was decoded greedily
+    - `benchmark`: the one that has the problem
+    """
+
+    weights: str
+    greedy: bool
+    benchmark: str
+    problem_id: str
+    sample_index: int
+    prompt: str
+    response: str
+    answer: str
+    verdict: str
+    tokens: int
+    finish_reason: str
+    score: float | None = None
+    parts: Mapping[str, float] = field(default_factory=dict)
+    earlier_messages: str | None = None
+    turns: str | None = None
+
+
 def earlier_messages_json(problem: Problem) -> str | None:
     """The system message and the earlier turns of a problem, as a JSON list of messages; None if it has neither."""
     before = problem.messages[:-1]
@@ -125,6 +151,15 @@ GROUP_SCHEMA = pa.schema(
         ("tokens", pa.int32()),
     ]
 )
+RESPONSE_SCHEMA = pa.schema(
+    [
+        ("weights", pa.string()),
+        ("greedy", pa.bool_()),
+        ("benchmark", pa.string()),
+        *(column for column in GROUP_SCHEMA if column.name in ResponseRow.__dataclass_fields__),
+    ]
+)
+type AnyRow = SampleRow | GroupRow | ResponseRow
 
 
 def write_samples(path: Path, rows: Iterable[SampleRow]) -> None:
@@ -157,7 +192,13 @@ def write_groups(path: Path, rows: Sequence[GroupRow]) -> None:
         )
 
 
-def _build_table(rows: Sequence[SampleRow | GroupRow], schema: pa.Schema) -> pa.Table:
+def write_responses(path: Path, rows: Sequence[ResponseRow]) -> None:
+    """Writes the rows atomically and in order."""
+    with atomic_path(path) as temporary:
+        pq.write_table(_build_table(rows, RESPONSE_SCHEMA), temporary, compression="zstd", write_page_checksum=True)
+
+
+def _build_table(rows: Sequence[AnyRow], schema: pa.Schema) -> pa.Table:
     table = pa.table({name: _list_values(rows, name) for name in schema.names}, schema=schema)
     for name in (EARLIER_MESSAGES_COLUMN, TURNS_COLUMN):
         if any(texts := _list_values(rows, name)):
@@ -167,7 +208,7 @@ def _build_table(rows: Sequence[SampleRow | GroupRow], schema: pa.Schema) -> pa.
     return table
 
 
-def _list_values(rows: Sequence[SampleRow | GroupRow], name: str) -> list[object]:
+def _list_values(rows: Sequence[AnyRow], name: str) -> list[object]:
     """A column. Custom code can produce half of a character, which Parquet cannot hold."""
     values = (getattr(row, name) for row in rows)
     return [value.encode(errors="replace").decode() if isinstance(value, str) else value for value in values]

@@ -12,6 +12,8 @@ from minrl.config.compose import override_key
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.keys import EVALUATIONS
 from minrl.core.masking import MASK, is_masked, mask_certain_secrets
+from minrl.core.notes import print_note_once
+from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
 from minrl.records.directory import AVERAGED_POLICY_DIR, TrialRecord
 from minrl.records.plan import EMPTY_PLAN, read_plan
@@ -26,11 +28,11 @@ from minrl.sweeps.planning.plan_changes import format_trial_names
 from minrl.sweeps.planning.submissions import get_submission_file, is_own_submission
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.custom_code.permission import check_task_code_allowed
-from minrl.trainer.custom_code.task_loading import open_task
-from minrl.trainer.data.copies import select_trained_problems
 from minrl.trainer.evaluation.named import FINAL_SETTINGS, NamedEvaluation, apply_evaluation_settings, list_task_modules
-from minrl.trainer.evaluation.settings import PHRASING_PARAMS, is_dataset_task, list_modules_in_overrides
+from minrl.trainer.evaluation.settings import list_modules_in_overrides
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX, hash_trial_inputs
+from minrl.trainer.trial.evaluation_check import check_evaluation, find_trained_problems
+from minrl.trainer.trial.preflight import data_cache_key
 
 _USED_SECTIONS = ("task", "rollout", "engine")  # besides `FINAL_SETTINGS` and the chat template
 _UNUSED_PREFIXES = ("task.params.train", "rollout.n", "rollout.prompts_per_step")
@@ -129,22 +131,29 @@ def _check_evaluation(
             f"the secret in {override_key(masked)} was masked for sharing: replace {MASK} with your own value"
         )
     inputs: dict[str, str] = {}
+    checked: set[str] = set()
     tasks: dict[str, tuple[PlannedTrial, TaskConfig]] = {}
     for trial in {trial.identity.point: trial for trial in trials}.values():
         config = apply_evaluation_settings(trial.config, named.settings)
         if config.evaluation.final_k is None or config.evaluation.tuning:
             raise ConfigError("it needs evaluation.final_k, and trials that were not trained by `minrl tune`")
-        if not _changes_task(named.settings):
-            continue
+        if not _changes_task(named.settings) and not _changes_prompts(named.settings):
+            continue  # the check of the trial covers its problems
         with _use_code(named, trial):
             check_task_code_allowed(config.task, [*allowed, *list_task_modules(trial.config.task)], folder)
+            if (data_key := data_cache_key(config)) not in checked:
+                checked.add(data_key)
+                for note in check_evaluation(config).notes:
+                    print_note_once(escape_unprintable(f"{named.name}: {note}"))
+            if not _changes_task(named.settings):
+                continue
             hashes = hash_trial_inputs(TrialConfig(task=config.task))
         inputs |= {label: digest for label, digest in hashes.items() if _is_own_input(label, named, trial)}
         tasks.setdefault(repr((trial.config.task, config.task)), (trial, config.task))
     left_out: set[str] = set()
     for trial, task in tasks.values():
         with _use_code(named, trial):
-            left_out |= _find_trained_problems(trial.config.task, task)
+            left_out |= find_trained_problems(trial.config.task, task)
     return replace(named, inputs=inputs, left_out=tuple(sorted(left_out)))
 
 
@@ -161,6 +170,10 @@ def _changes_task(settings: Sequence[str]) -> bool:
     return any(override_key(setting).partition(".")[0] == "task" for setting in settings)
 
 
+def _changes_prompts(settings: Sequence[str]) -> bool:
+    return any(override_key(setting).startswith(("model.chat_", "evaluation.final_problems")) for setting in settings)
+
+
 def _reject_unused_settings(settings: Sequence[str]) -> None:
     if not settings:
         raise ConfigError("it has no settings, so it would repeat the planned evaluation")
@@ -170,29 +183,6 @@ def _reject_unused_settings(settings: Sequence[str]) -> None:
             sizes = {"evaluation.k": "evaluation.final_k", "evaluation.problems": "evaluation.final_problems"}
             advice = f"write {sizes[key]}" if key in sizes else "leave it out"
             raise ConfigError(f"{key} is no setting of the evaluation of a trained model: {advice}")
-
-
-def _find_trained_problems(trained: TaskConfig, evaluated: TaskConfig) -> set[str]:
-    """The ids of the held-out problems of `evaluated` that ask a training question of `trained`.
-
-    Problems that `trained` holds out itself stay. Raises `ConfigError` if none would be left.
-    """
-    # With the same phrasing, a question is also found if the two sets disagree about its answer.
-    if trained.name == evaluated.name or (is_dataset_task(trained) and is_dataset_task(evaluated)):
-        phrasing = {key: evaluated.params[key] for key in PHRASING_PARAMS if key in evaluated.params}
-        trained = replace(trained, params={**trained.params, **phrasing})
-    elif is_dataset_task(evaluated):
-        evaluated = replace(evaluated, params={**evaluated.params, "instruction": ""})
-    with open_task(evaluated) as task:
-        problems = task.heldout()
-    with open_task(trained) as task:
-        held_out = {problem.asked for problem in task.heldout()}
-        leaked = [
-            problem for problem in select_trained_problems(task.train(), problems) if problem.asked not in held_out
-        ]
-    if len(leaked) == len(problems):
-        raise ConfigError(f"all {len(problems)} of its questions are in the training set: use other held-out problems")
-    return {problem.id for problem in leaked}
 
 
 def has_saved_models(trial: Path, has_storage: bool) -> bool:

@@ -60,7 +60,7 @@ def restore_archived_trials(
         runs, run_id = archived.runs, archived.row["run_id"]
         tables = {
             kind: read_table(runs.source, runs.sweep, find_stored_folder(kind, runs, run_id))
-            for kind in (SOLVED_FOLDER, *list_evaluation_folders(runs), *RESPONSE_FOLDERS)
+            for kind in (SOLVED_FOLDER, *list_evaluation_folders(runs, with_responses=True), *RESPONSE_FOLDERS)
         }
         staging_dir = sweep_dir / f"{STAGING_PREFIX}.{target.name}"
         shutil.rmtree(staging_dir, ignore_errors=True)

@@ -1,4 +1,4 @@
-"""The one check of a trial's data. Dry runs, sweeps, rehearsals and trials all call `check_data`.
+"""The one check of a trial's data. Dry runs, sweeps, rehearsals, trials and evaluations all call `check_data`.
 
 It imports torch only for a given model, whose tokenizer it needs.
 
@@ -63,16 +63,17 @@ class CheckedData:
     notes: Sequence[str]
 
 
-def check_data(config: TrialConfig, task: Task, base: Path | None = None) -> CheckedData:
+def check_data(config: TrialConfig, task: Task, base: Path | None = None, trains: bool = True) -> CheckedData:
     """Checks every problem that the trial will use. `base` is its base model, if that is already there.
 
+    trains: False for an evaluation that is added to a trial. It reads no training problems.
     Raises `ConfigError` for a set of the wrong split, for held-out problems that are trained on, for too few problems,
     and for prompts that lack a part of the question or that the model cannot take.
     """
     report = print_note_once if base is None else log.info
     warnings = check_columns(config, task, report)
     try:
-        data = _check_problems(config, task, base)
+        data = _check_problems(config, task, base, trains)
     except ConfigError:
         for warning in warnings:  # they often name the cause
             report(warning)
@@ -90,10 +91,10 @@ def check_columns(config: TrialConfig, task: Task, report: Callable[[str], None]
     return warnings
 
 
-def _check_problems(config: TrialConfig, task: Task, base: Path | None) -> CheckedData:
+def _check_problems(config: TrialConfig, task: Task, base: Path | None, trains: bool) -> CheckedData:
     notes = _check_prepared_datasets(config)
     try:
-        training, heldout = split_train_eval(task, config.evaluation.tuning)
+        training, heldout = split_train_eval(task, config.evaluation.tuning) if trains else ((), task.heldout())
     except ConfigError:
         raise
     except ValueError as error:
@@ -103,12 +104,12 @@ def _check_problems(config: TrialConfig, task: Task, base: Path | None) -> Check
     check_no_heldout_leak(config.task.name, training, heldout)
     if isinstance(task, CleaningTask):
         notes += task.data_notes()
-    notes += _check_fine_tuning(config, task)
+    notes += _check_fine_tuning(config, task) if trains else []
     notes += check_episode_settings(task, config.task)
     check_environment_class(task, config.task, [*training[:1], *heldout])
     if config.task.tool_params and not config.task.environment and not load_all_tools(task, config.task):
         notes.append("task.tool_params has no effect, because neither the task nor task.tools lists a function")
-    evaluated = _list_evaluated_problems(config, task, heldout)
+    evaluated = _list_evaluated_problems(config, task, heldout) if trains else list(heldout)
     files, prompts = base or find_model_files(config.model), None
     if files is None and is_pretrained(config.model):
         notes.append("the lengths of the prompts are not checked yet, because the model's tokenizer is not available")
@@ -120,7 +121,8 @@ def _check_problems(config: TrialConfig, task: Task, base: Path | None) -> Check
             prompts = _check_prompts(config, task, files, training, evaluated)
         training = prompts.training
         notes += prompts.notes
-    _require_enough_problems(config, task, len(training))
+    if trains:
+        _require_enough_problems(config, task, len(training))
     return CheckedData(training, evaluated, prompts, notes)
 
 

@@ -4,6 +4,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import islice
+from typing import Any
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.data.column_detection import find_candidate_columns
@@ -40,8 +41,10 @@ def fit_inherited_settings(
         return not lacks_story and not all(content.fault or content.question is None for content in contents)
 
     def leave_out(*keys: str) -> ColumnSettings:
-        unset = {key: None for key in keys if key in given.inherited}
-        return replace(given, **unset | ({"answer_format": None} if "choices" in unset else {}))
+        unset: dict[str, Any] = {key: None for key in keys if key in given.inherited}
+        if "choices" in unset:
+            unset["answer_format"] = None
+        return replace(given, **unset)
 
     answer_keys = ("answer", "choices", "answer_format")
     candidates = (given, leave_out(*answer_keys), leave_out("question"), leave_out("question", *answer_keys))

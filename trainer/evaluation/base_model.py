@@ -1,11 +1,13 @@
 """The final evaluation of a base model, which runs once for all trials that would measure the same.
 
 So "before" and "after" have the same problems, the same number of responses and the same grading. Each trial copies
-the metrics into its own final evaluation, so its results do not depend on the shared folder.
+the metrics and the saved responses into its own final evaluation, so its results do not depend on the shared folder.
 """
 
 from collections.abc import Callable, Sequence
+from dataclasses import asdict
 from pathlib import Path
+from typing import NamedTuple
 
 from minrl.config import TrialConfig
 from minrl.config.base_evaluation import base_evaluation_settings
@@ -17,6 +19,7 @@ from minrl.core.rollout import Group, Problem
 from minrl.core.seeds import derive_seed
 from minrl.records.cached_folders import BASE_RESPONSES_DIR, ensure_cached_folder
 from minrl.records.directory import TrialRecord
+from minrl.records.samples import ResponseRow
 from minrl.trainer.custom_code.dependencies import list_custom_source_files
 from minrl.trainer.custom_code.file_reads import list_loaded_files
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
@@ -27,6 +30,15 @@ from minrl.trainer.recording.trial_ids import task_hash
 # Not a trial's seed, so the result does not depend on which trial ends first.
 BASE_MODEL_SEED = derive_seed(0, "base model")
 _METRICS_FILE = "metrics.json"
+
+type Evaluate = Callable[[], tuple[Sequence[Group], Sequence[ResponseRow]]]
+
+
+class BaseModelResult(NamedTuple):
+    """The metrics base_final/*, and the responses to save."""
+
+    metrics: dict[str, float]
+    responses: list[ResponseRow]
 
 
 class BaseModelEvaluation:
@@ -48,34 +60,36 @@ class BaseModelEvaluation:
             **{name: current_environment.get(name) for name in ("code_hash", "versions", "hardware", "model_commits")},
         }
 
-    def measure_once(self, problems: Sequence[Problem], evaluate: Callable[[], Sequence[Group]]) -> dict[str, float]:
-        """The metrics base_final/*. Calls `evaluate` unless another trial has, and waits for one that is at it.
+    def measure_once(self, problems: Sequence[Problem], evaluate: Evaluate) -> BaseModelResult:
+        """Calls `evaluate` unless another trial has, and waits for one that is at it.
 
-        evaluate: samples the base model's responses to `problems` with `BASE_MODEL_SEED`, and verifies them.
+        evaluate: samples the base model's responses to `problems` with `BASE_MODEL_SEED`, and verifies them. It also
+        returns those to save.
         """
         return self._read_or_measure(self._config, problems, evaluate)
 
-    def measure_greedy_once(
-        self, problems: Sequence[Problem], evaluate: Callable[[], Sequence[Group]]
-    ) -> dict[str, float]:
+    def measure_greedy_once(self, problems: Sequence[Problem], evaluate: Evaluate) -> BaseModelResult:
         """`measure_once` for one greedy response to each problem. Trials share it, however their evaluations sample."""
-        return select_greedy_metrics(self._read_or_measure(with_greedy_evaluation(self._config), problems, evaluate))
+        metrics, responses = self._read_or_measure(with_greedy_evaluation(self._config), problems, evaluate)
+        return BaseModelResult(select_greedy_metrics(metrics), responses)
 
-    def _read_or_measure(
-        self, config: TrialConfig, problems: Sequence[Problem], evaluate: Callable[[], Sequence[Group]]
-    ) -> dict[str, float]:
+    def _read_or_measure(self, config: TrialConfig, problems: Sequence[Problem], evaluate: Evaluate) -> BaseModelResult:
         settings = config.evaluation
 
         def write_metrics(folder: Path) -> None:
             assert settings.final_k is not None
-            metrics = compute_final_metrics(evaluate(), settings.final_k, keys.base_final_key, settings.mean_of_sets)
-            write_checksummed_json(folder / _METRICS_FILE, {"metrics": metrics})
+            groups, responses = evaluate()
+            metrics = compute_final_metrics(groups, settings.final_k, keys.base_final_key, settings.mean_of_sets)
+            write_checksummed_json(
+                folder / _METRICS_FILE, {"metrics": metrics, "responses": list(map(asdict, responses))}
+            )
 
         questions = [repr((problem.id, problem.messages, problem.answer)) for problem in problems]
         identity = {**self._identity, "settings": base_evaluation_settings(config), **self._describe_loaded_files()}
-        folder = self._folder / f"final-{hash_json([identity, questions])}"
+        folder = self._folder / f"final-{hash_json([identity, questions, settings.record_problems])}"
         ensure_cached_folder(folder, "the base model's final evaluation in", write_metrics)
-        return dict(read_checksummed_json(folder / _METRICS_FILE)["metrics"])
+        content = read_checksummed_json(folder / _METRICS_FILE)
+        return BaseModelResult(dict(content["metrics"]), [ResponseRow(**row) for row in content["responses"]])
 
     def _describe_loaded_files(self) -> dict[str, list[str]]:
         """The versions of the files that custom code has loaded, and that no hash of the settings covers."""

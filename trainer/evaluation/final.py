@@ -9,13 +9,15 @@ cannot change them.
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from statistics import fmean
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.core.rollout import Group
+from minrl.core.rollout import Group, Verdict
 from minrl.core.seeds import derive_seed
 from minrl.records.directory import MetricLine, TrialRecord
 from minrl.records.reevaluation import write_final_evaluation
+from minrl.records.samples import ResponseRow
 from minrl.trainer.evaluation.metrics import rows_by_set_and_difficulty
 from minrl.trainer.evaluation.size import EvaluationSize
 from minrl.trainer.rewards.accuracy import (
@@ -50,11 +52,12 @@ def save_final_evaluation(
     greedy: Mapping[str, float] | None = None,
     by_set: bool = False,
     left_out: int = 0,
+    responses: Sequence[ResponseRow] = (),
 ) -> MetricLine:
     """Stores the evaluation of the policy after `step`, replaces an earlier one, and returns its metrics.
 
     base: the metrics of the base model in the same evaluation. greedy: those of the greedy responses.
-    by_set: `evaluation.mean_of_sets`. left_out: the number of problems that do not count.
+    by_set: `evaluation.mean_of_sets`. left_out: the number of problems that do not count. responses: those to save.
     """
     last_k = size.k if averaged is None else size.last_weights_k or size.k
     metrics = compute_final_metrics(groups, last_k, keys.final_key, by_set) | {keys.timing_key("final"): seconds}
@@ -70,7 +73,7 @@ def save_final_evaluation(
     if left_out:
         metrics[keys.final_key(keys.VAL_ALL, keys.LEFT_OUT)] = float(left_out)
     line = MetricLine(step, time.time_ns() // 1_000_000, {**metrics, **(greedy or {})})
-    write_final_evaluation(record, line, size.to_dict(), groups, () if averaged is None else averaged.groups)
+    write_final_evaluation(record, line, size.to_dict(), groups, () if averaged is None else averaged.groups, responses)
     return line
 
 
@@ -86,16 +89,14 @@ def compute_final_metrics(
         keys.VAL_ALL: range(len(groups)),
         **{keys.task_set_name(name): rows for name, rows in subsets["sets"].items()},
     }
-    is_cut_off = [rollout.finish_reason == "length" for group in groups for rollout in group.rollouts]
-    metrics = {
-        make_key(keys.VAL_ALL, keys.PROBLEMS): float(len(groups)),
-        make_key(keys.VAL_ALL, keys.CUT_OFF): sum(is_cut_off) / len(is_cut_off),
-    }
+    metrics = {make_key(keys.VAL_ALL, keys.PROBLEMS): float(len(groups))}
     for name, rows in sets.items():
         members = [groups[row] for row in rows]
         values = (
             compute_accuracy_metrics(members, k) | compute_pass_at_k_curve(members, k) | compute_score_metrics(members)
         )
+        values[keys.CUT_OFF] = fmean(each.finish_reason == "length" for group in members for each in group.rollouts)
+        values[keys.UNPARSABLE] = fmean(each == Verdict.unparsable for group in members for each in group.verdicts)
         metrics |= {make_key(name, key): value for key, value in values.items()}
     if by_set:
         metrics |= {make_key(keys.VAL_ALL, key): value for key, value in macro_average_over_sets(groups, k).items()}

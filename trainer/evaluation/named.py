@@ -16,13 +16,13 @@ from minrl.trainer.custom_code.approved_hashes import list_task_code_names
 from minrl.trainer.custom_code.task_loading import modules_named_in_task_params
 from minrl.trainer.evaluation.settings import (
     is_dataset_task,
-    is_math_task,
     keep_only_heldout_sets,
     list_modules_in_overrides,
 )
 
 HELDOUT_SETS = "task.params.eval"
 _TEMPERATURE, _REWARD, _CORRECT_BY = "evaluation.temperature", "task.reward", "task.correct_by"
+_COLUMN_PARAMS = ("question", "question_file", "answer", "choices", "answer_format", "group_by")
 _EXECUTION_PREFIXES = ("rollout", "engine", "task.concurrency", "task.timeout_s", "task.retries", "task.hang_timeout_s")
 # Those that the final evaluation reads, and that a saved model can get later.
 FINAL_SETTINGS = frozenset(
@@ -122,7 +122,7 @@ def resolve_evaluation(trial: TrialConfig, settings: Sequence[str]) -> Evaluatio
     config = apply_overrides(replace(reset_grader(trial, settings), trainer=without_stop_rules), overrides)
     if config.evaluation.final_k is None:
         raise ConfigError("evaluation.final_k=null would sample no response: give 1 or more")
-    if is_math_task(config.task):
+    if is_dataset_task(config.task):
         config = replace(config, task=keep_only_heldout_sets(config.task, ()))
     execution = (item for item in settings if override_key(item).startswith(_EXECUTION_PREFIXES))
     return replace(Evaluation.from_config(config), execution=tuple(execution))
@@ -167,6 +167,7 @@ def list_implied_overrides(trial: TrialConfig, settings: Sequence[str]) -> list[
         if is_dataset_task(trial.task) or "eval" in params:
             implied += [f"~{HELDOUT_SETS}"] if "eval" in params else []
             implied += [f"~task.params.columns.{name}" for name in params.get("columns") or () if name != "train"]
+            implied += _mark_inherited_columns(trial.task, settings)
         else:
             implied.append("task=math")
     if is_greedy(settings):
@@ -174,6 +175,17 @@ def list_implied_overrides(trial: TrialConfig, settings: Sequence[str]) -> list[
     elif trial.evaluation.final_k is None:
         implied.append(f"evaluation.final_k={trial.evaluation.k}")
     return implied
+
+
+def _mark_inherited_columns(task: TaskConfig, settings: Sequence[str]) -> list[str]:
+    """The override that names the trial's settings for columns, which need not fit the files of an evaluation."""
+
+    def list_keys(params: Mapping[str, Any]) -> set[str]:
+        return {name.removesuffix("_file") for name in _COLUMN_PARAMS if params.get(name) is not None}
+
+    own = {key.removeprefix("task.params."): True for key in map(override_key, settings)}
+    keys = sorted(list_keys(task.params) - list_keys(own)) if is_dataset_task(task) else []
+    return [f"task.params.inherited=[{','.join(keys)}]"] if keys else []
 
 
 def reset_grader(trial: TrialConfig, settings: Sequence[str]) -> TrialConfig:

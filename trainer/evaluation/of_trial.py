@@ -10,10 +10,12 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from functools import partial
 
+from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.rollout import Group, Problem, Rollout
 from minrl.records.directory import TrialRecord
 from minrl.records.evaluation import Evaluation
+from minrl.records.samples import ResponseRow
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.data.heldout_sample import list_eval_problems, select_fixed_sample
 from minrl.trainer.evaluation.base_model import BASE_MODEL_SEED, BaseModelEvaluation
@@ -25,6 +27,7 @@ from minrl.trainer.evaluation.final import (
     save_final_evaluation,
 )
 from minrl.trainer.evaluation.sampling import LoadedModel, evaluate_model
+from minrl.trainer.evaluation.saved_responses import iter_response_rows, select_saved_problems
 from minrl.trainer.evaluation.size import EvaluationSize
 
 
@@ -41,6 +44,7 @@ class TrialModels:
     load: its result is valid until the next call. The calls have the order of `Weights`.
     average_power: None without averaged weights. base: None if the base model is not here.
     warn: gets a line if custom code fails on the greedy responses. That must not cost the trial its other results.
+    record_problems: the number of problems whose responses are saved.
     """
 
     seed: int
@@ -49,6 +53,7 @@ class TrialModels:
     average_power: float | None
     base: BaseModelEvaluation | None
     warn: Callable[[str], None]
+    record_problems: int
 
 
 def select_problems(evaluation: Evaluation, task: Task) -> Sequence[Problem]:
@@ -64,33 +69,47 @@ def evaluate_trial_models(
 ) -> None:
     """Runs the evaluation for all `models`, and stores its result in `folder`, described by `size`."""
     sampling, by_set, power = evaluation.sampling, evaluation.problems.mean_of_sets, models.average_power
+    saved = select_saved_problems(problems, models.record_problems)
+
+    def shrink(group: Group) -> Group:
+        return group if group.problem.id in saved else _drop_texts_and_tokens(group)
 
     def evaluate(weights: Weights, asked: Evaluation) -> list[Group]:
         seed = BASE_MODEL_SEED if weights is Weights.base else final_evaluation_seed(models.seed)
-        return evaluate_model(asked, models.load(weights), problems, seed, shrink=_drop_texts_and_tokens)
+        return evaluate_model(asked, models.load(weights), problems, seed, shrink=shrink)
+
+    def evaluate_base(asked: Evaluation) -> tuple[list[Group], list[ResponseRow]]:
+        groups = evaluate(Weights.base, asked)
+        return groups, list(iter_response_rows(groups, saved, keys.BASE_WEIGHTS, asked.sampling.temperature == 0))
 
     started_at = time.perf_counter()
     last = evaluate(Weights.last, evaluation if power is None else evaluation.with_responses(sampling.last_weights_k))
     averaged = None if power is None else AveragedWeightsResult(evaluate(Weights.averaged, evaluation), power)
+    weights, groups = (Weights.last, last) if averaged is None else (Weights.averaged, averaged.groups)
+    responses = list(iter_response_rows(groups, saved, weights.name, is_greedy=sampling.temperature == 0))
     greedy: dict[str, float] = {}
     if sampling.greedy:
-        weights, groups = (Weights.last, last) if averaged is None else (Weights.averaged, averaged.groups)
         try:
-            groups = groups if sampling.temperature == 0 else evaluate(weights, evaluation.as_greedy())
+            if sampling.temperature != 0:
+                groups = evaluate(weights, evaluation.as_greedy())
+                responses += iter_response_rows(groups, saved, weights.name, is_greedy=True)
             greedy = compute_greedy_metrics(groups, averaged is not None, by_set)
         except ConfigError as error:
             models.warn(describe_greedy_error(error))
     seconds = time.perf_counter() - started_at
     base = None
     if models.base is not None:
-        base = models.base.measure_once(problems, partial(evaluate, Weights.base, evaluation))
+        base, rows = models.base.measure_once(problems, partial(evaluate_base, evaluation))
+        responses += rows
     if models.base is not None and greedy:
         try:
-            greedy |= models.base.measure_greedy_once(problems, partial(evaluate, Weights.base, evaluation.as_greedy()))
+            metrics, rows = models.base.measure_greedy_once(problems, partial(evaluate_base, evaluation.as_greedy()))
+            greedy |= metrics
+            responses += rows if sampling.temperature != 0 else []
         except ConfigError as error:
             models.warn(describe_greedy_error(error, is_base=True))
     left_out = len(evaluation.problems.left_out)
-    save_final_evaluation(folder, models.step, last, size, seconds, averaged, base, greedy, by_set, left_out)
+    save_final_evaluation(folder, models.step, last, size, seconds, averaged, base, greedy, by_set, left_out, responses)
 
 
 def _drop_texts_and_tokens(group: Group) -> Group:

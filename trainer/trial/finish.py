@@ -38,7 +38,15 @@ def save_and_evaluate_policies(trial: RunningTrial) -> None:
     weights = _EngineWeights(trial)
     if size is not None and (read_final_eval_settings(record), read_average_power(record)) != (size.to_dict(), power):
         evaluation, warn = Evaluation.from_config(config), partial(_record_warning, trial)
-        models = TrialModels(config.seed, trial.progress.step, weights.load, power, trial.base_evaluation, warn)
+        models = TrialModels(
+            config.seed,
+            trial.progress.step,
+            weights.load,
+            power,
+            trial.base_evaluation,
+            warn,
+            config.evaluation.record_problems,
+        )
         evaluate_trial_models(evaluation, models, select_problems(evaluation, trial.components.task), record, size)
         weights.restore_trained()
     elif power is not None:

@@ -148,7 +148,9 @@ def _open_saved_models(
         seed_global_rngs(replace(config, seed=seed), "final")  # so that earlier evaluations of the job play no part
         return load_saved_model(saved[weights], config, task, prompts, samplers, rules)
 
-    return TrialModels(config.seed, step, load, power, shared, partial(log.warning, "%s"))
+    return TrialModels(
+        config.seed, step, load, power, shared, partial(log.warning, "%s"), config.evaluation.record_problems
+    )
 
 
 def _find_base_model(record: TrialRecord, bases_dir: Path) -> tuple[str, Path] | None:

@@ -34,7 +34,7 @@ const SCORE_FILTERS = {
   worse: ["lower score than the base", changed(meanScore, -1)],
 };
 const COMMON_FILTERS = {
-  dropped: ["with dropped responses", any((each) => !each.kept)],
+  dropped: ["with dropped responses", any((each) => each.kept === false)],
   cut: ["cut off", any((each) => each.finish === "length")],
   errors: ["with a failed call of a tool", any((each) => each.turns?.some((turn) => turn.calls.some((call) => call.error)))],
 };
@@ -50,6 +50,7 @@ const VERDICTS = {
   correct: ["correct", (each) => each.verdict === "correct"],
   incorrect: ["not correct", (each) => each.verdict !== "correct"],
 };
+const BENCHMARK = "benchmark:";
 const SIGNS = { correct: "✓", wrong: "✗" };
 const ENDINGS = { length: "cut off", turns: "out of turns" };
 const SHADES = { entropy: "entropy", logprob: "log-probability", moved: "how far from the base", none: "nothing" };
@@ -73,12 +74,13 @@ export function show(place) {
     const [told, points] = await Promise.all([load(), shownPoints()]);
     const filters = filtersOf(told);
     const result = isScored(told) ? meanScore : share;
+    const withBefore = (one) => (one.base ? { ...one, before: result({ responses: one.base }) } : one);
     refill(controls, ...(await options(told)));
     const found = told.problems
-      .map((each) => ({ ...each, groups: [...points.keys()].flatMap((id) => each.groups.filter((one) => one.point === id)) }))
+      .map((each) => ({ ...each, groups: [...points.keys()].flatMap((id) => each.groups.filter((one) => one.point === id).map(withBefore)) }))
       .filter((each) => each.groups.length && (filters[filter] ?? filters.all)[1](each.groups) && texts(each).some((text) => holds(text, search)))
       .sort((one, other) => rank(one.groups, result) - rank(other.groups, result));
-    token.hidden = Boolean(told.source); // training responses have no numbers for single tokens
+    token.hidden = Boolean(told.source); // only the held-out curve has numbers for single tokens
     counted.textContent = [told.missing, howMany(found.length, told, search)].filter(Boolean).join(" ");
     const telling = () => found.find((each) => filters.apart[1](each.groups)) ?? found.find((each) => filters.mixed[1](each.groups));
     const chosen = found.find((each) => each.id === problem) ?? telling() ?? found[0];
@@ -108,10 +110,14 @@ async function load() {
 /** Whether no rule defines "correct", so that responses have only scores. */
 const isScored = (told) => told.measure === "score";
 
+/** Whether the responses are those of an evaluation after training. */
+const isBenchmark = (told) => Boolean(told.source?.startsWith(BENCHMARK));
+
 /** The filters that have a meaning for these responses. */
 function filtersOf(told) {
   const filters = { all: ["all problems", () => true], ...(isScored(told) ? SCORE_FILTERS : ACCURACY_FILTERS), ...COMMON_FILTERS };
-  const unused = [...(told.source ? ["better", "worse"] : []), ...(hasTurns(told) ? [] : ["errors"])];
+  const meaningless = isBenchmark(told) ? ["dropped"] : ["better", "worse"];
+  const unused = [...(told.source ? meaningless : []), ...(hasTurns(told) ? [] : ["errors"])];
   return Object.fromEntries(Object.entries(filters).filter(([name]) => !unused.includes(name)));
 }
 
@@ -119,6 +125,7 @@ function filtersOf(told) {
 function howMany(listed, { problems, heldout, source }, search) {
   const recorded = problems.length;
   const shown = listed === recorded ? `${recorded} problems` : `${listed} of ${recorded} problems${search ? ` contain “${search}”` : ""}`;
+  if (isBenchmark({ source })) return `${shown}. Each evaluation saves a few responses to its first problems.`;
   if (source) return `${shown}. Trials save the first problems of each step.`;
   return heldout > recorded ? `${shown}. Responses to ${recorded} of the ${heldout} held-out problems were recorded.` : `${shown}.`;
 }
@@ -128,7 +135,7 @@ async function options(told) {
   const labels = (choices) => Object.entries(choices).map(([name, [label]]) => [name, label]);
   const steps = told.steps.filter((step) => offers("samples", { source: told.source, step }));
   const seeds = exported ? [told.seed] : told.seeds;
-  const sources = [["", "evaluation"], ["training", "training"]];
+  const sources = [["", "held-out curve"], ...told.sources.map((source) => [source, source.replace(BENCHMARK, "benchmark: ")])];
   const slider = h("input", {
     name: "step", type: "range", min: 0, max: steps.length - 1, value: steps.indexOf(told.step), "aria-valuetext": `step ${told.step}`,
     onchange: (event) => set({ step: String(steps[event.target.value]) }),
@@ -136,8 +143,8 @@ async function options(told) {
   const typed = h("input", { type: "search", value: search, placeholder: "problem or response", oninput: (event) => set({ search: event.target.value }) });
   return [
     await legend(),
-    told.hasTraining ? choice("from", sources, told.source ?? "", (value) => set({ source: value, step: "", problem: "" })) : "",
-    h("label", {}, `step ${told.step} `, slider),
+    told.sources.length ? choice("from", sources, told.source ?? "", (value) => set({ source: value, step: "", problem: "" })) : "",
+    isBenchmark(told) ? "" : h("label", {}, `step ${told.step} `, slider),
     choice("seed", seeds.map((seed) => [String(seed), String(seed)]), String(told.seed), (value) => set({ seed: value })),
     choice("show", labels(filtersOf(told)), filter, (value) => set({ filter: value === "all" ? "" : value })),
     choice("sort", labels(ORDERS), order, (value) => set({ order: value === "recorded" ? "" : value })),
@@ -149,7 +156,7 @@ async function options(told) {
 
 /** All texts that the search covers. */
 function texts(problem) {
-  return [problem.prompt, problem.answer, ...problem.groups.flatMap((group) => group.responses.flatMap(said))];
+  return [problem.prompt, problem.answer, ...problem.groups.flatMap((group) => [...group.responses, ...(group.base ?? [])].flatMap(said))];
 }
 
 /** The text of a response, or all messages of an episode. */
@@ -232,22 +239,32 @@ function shown(problem, points, told) {
     {},
     h("pre", { class: "prompt" }, searched(problem.prompt)),
     h("p", {}, "Reference: ", h("code", {}, searched(problem.answer))),
-    h("div", { class: "columns" }, problem.groups.map((group) => column(group, points.get(group.point), told))),
+    h("div", { class: "columns" }, problem.groups.map((group) => column(group, heading(points.get(group.point)), told)), baseColumns(problem, points, told)),
   );
 }
 
-function column(group, point, told) {
+const heading = (point) => [sample(point), " ", breakable(point.name)];
+
+/** A column for each base model. Variants that share one have the same responses of it. */
+function baseColumns(problem, points, told) {
+  const distinct = [...Map.groupBy(problem.groups.filter((group) => group.base), (group) => JSON.stringify(group.base)).values()];
+  const name = (group) => (distinct.length > 1 ? `base model of ${points.get(group.point).name}` : "base model");
+  return distinct.map(([group]) => column({ responses: group.base, before: null }, breakable(name(group)), told));
+}
+
+function column(group, name, told) {
   const [, wanted] = (!isScored(told) && VERDICTS[state().verdict]) || VERDICTS.all;
   const base = isScored(told) ? formatResult(group.before, "score") : `${Math.round(100 * group.before)}%`;
   const result = `${describe(group, told)}${group.before === null ? "" : `, base ${base}`}`;
   const responses = group.responses.filter(wanted).map((each) => response(each, told));
-  return h("section", {}, h("h3", {}, sample(point), " ", breakable(point.name)), h("p", { class: "faint" }, result), h("div", {}, responses));
+  return h("section", {}, h("h3", {}, name), h("p", { class: "faint" }, result), h("div", {}, responses));
 }
 
 /** Up to four digits, so that rewards with different advantages look different. */
 const exact = (value) => (value === null ? "–" : String(Number(value.toPrecision(4))));
 
 function advantageOf(each, told) {
+  if (isBenchmark(told)) return each.greedy ? "greedy" : "";
   if (!each.kept) return told.source ? "dropped" : "would be dropped";
   const range = each.advantage_min < each.advantage_max ? ` (tokens: ${number(each.advantage_min, 2)} to ${number(each.advantage_max, 2)})` : "";
   return `advantage ${number(each.advantage, 2)}${range}`;
@@ -255,7 +272,7 @@ function advantageOf(each, told) {
 
 function response(each, told) {
   const parts = Object.entries(each.parts ?? {}).map(([name, value]) => `${name} ${number(value, 2)}`);
-  const reward = isScored(told) && each.reward === each.score ? "" : `reward ${exact(each.reward)}`;
+  const reward = isBenchmark(told) || (isScored(told) && each.reward === each.score) ? "" : `reward ${exact(each.reward)}`;
   const facts = [reward, ...parts, advantageOf(each, told), each.tokens && `${each.tokens} tokens`, ENDINGS[each.finish]].filter(Boolean);
   const grade = isScored(told) ? `score ${exact(each.score)}` : `${SIGNS[each.verdict] ?? "?"} ${each.verdict.replace("_", " ")}`;
   return h(

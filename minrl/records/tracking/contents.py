@@ -50,8 +50,10 @@ from minrl.records.tracking.annotations import build_source_tags
 from minrl.records.tracking.sending import MAX_PARAM_LENGTH, LoggedMetricValue
 
 SAMPLES_TABLE, GROUPS_TABLE = "samples.json", "training_responses.json"
+BENCHMARKS_TABLE = "benchmark_responses.json"
 _GROUPS_TABLE_STEPS = 5  # a browser loads the whole table
 _TABLE_COLUMNS = ["step", "problem_id", "prompt", "response", "answer", "verdict", "reward", "advantage", "kept"]
+_RESPONSE_COLUMNS = ["benchmark", "weights", "greedy", *_TABLE_COLUMNS[1:6], "score", "finish_reason", "tokens"]
 RUN_STATUS = {
     LifecycleState.running: "RUNNING",
     LifecycleState.done: "FINISHED",
@@ -155,6 +157,16 @@ def read_groups_table(record: TrialRecord) -> dict[str, list[Any]] | None:
     folder = record.path / GROUPS_DIR
     steps = select_evenly(sorted(list_saved_steps(folder, ".parquet")), _GROUPS_TABLE_STEPS)
     return _read_table(folder, steps, [*_TABLE_COLUMNS, "tokens"]) if steps else None
+
+
+def read_benchmarks_table(record: TrialRecord) -> dict[str, list[Any]] | None:
+    """Like `read_samples_table`, for the responses of all evaluations after training."""
+    rows: list[list[Any]] = []
+    for name, evaluation in {keys.PLANNED_EVALUATION: record, **record.list_evaluation_records()}.items():
+        folder = evaluation.path / keys.RESPONSES_FOLDER
+        table = _read_table(folder, list_saved_steps(folder, ".parquet")[:1], _RESPONSE_COLUMNS)
+        rows += [[name, *row] for row in table["data"]] if table else []
+    return {"columns": ["evaluation", *_RESPONSE_COLUMNS], "data": rows} if rows else None
 
 
 def _read_table(folder: Path, steps: list[int], columns: list[str]) -> dict[str, list[Any]] | None:

@@ -26,11 +26,13 @@ from minrl.records.plan import is_trial_retired, read_sweep_id
 from minrl.records.tracking.annotations import select_user_tags
 from minrl.records.tracking.changes import FolderChanges
 from minrl.records.tracking.contents import (
+    BENCHMARKS_TABLE,
     GROUPS_TABLE,
     SAMPLES_TABLE,
     final_state_tags,
     iter_metric_values,
     list_artifact_files,
+    read_benchmarks_table,
     read_groups_table,
     read_mirror_file,
     read_run_params,
@@ -293,7 +295,8 @@ class MlflowMirror:
             else:
                 self._active_client.log_artifact(self._run_id, str(path), folder)
             folders.add(folder)
-        if "samples" in folders or (GROUPS_DIR in folders and self._has_ended):  # not after every step
+        is_evaluated = any(Path(folder).name in ("samples", keys.RESPONSES_FOLDER) for folder in folders)
+        if is_evaluated or (GROUPS_DIR in folders and self._has_ended):  # not after every step
             self._send_response_tables()
 
     def _send_response_tables(self) -> None:
@@ -301,6 +304,7 @@ class MlflowMirror:
         from mlflow.utils.mlflow_tags import MLFLOW_LOGGED_ARTIFACTS
 
         read = {SAMPLES_TABLE: read_samples_table(self._record), GROUPS_TABLE: read_groups_table(self._record)}
+        read[BENCHMARKS_TABLE] = read_benchmarks_table(self._record)
         tables = {name: table for name, table in read.items() if table is not None}
         for name, table in tables.items():
             self._active_client.log_dict(self._run_id, table, name)

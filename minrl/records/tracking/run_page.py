@@ -33,6 +33,7 @@ from minrl.records.tracking.annotations import (
     format_run_link,
 )
 from minrl.records.tracking.contents import (
+    BENCHMARKS_TABLE,
     GROUPS_TABLE,
     SAMPLES_TABLE,
     TrialScore,
@@ -213,6 +214,8 @@ def _list_links(run: Run, record: TrialRecord, files: Sequence[Path]) -> Iterato
     experiment, run_id = run.info.experiment_id, run.info.run_id
     if any((record.path / "samples").glob("*.parquet")):
         yield format_run_link("Responses", experiment, run_id, f"artifacts/{SAMPLES_TABLE}")
+    if any(file.parent.name == keys.RESPONSES_FOLDER for file in record.artifacts()):
+        yield format_run_link("Benchmark responses", experiment, run_id, f"artifacts/{BENCHMARKS_TABLE}")
     if any((record.path / GROUPS_DIR).glob("*.parquet")):
         yield format_run_link("Training responses", experiment, run_id, f"artifacts/{GROUPS_TABLE}")
     if record.path / LOG_FILE in files and (record.path / LOG_FILE).stat().st_size:  # a healthy trial logs nothing

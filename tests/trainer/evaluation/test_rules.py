@@ -155,7 +155,8 @@ def test_other_rules_get_their_own_evaluation_of_the_base_model(make_trial, tmp_
     for setting in ["seed=0", "seed=1", *others]:
         config = compose(["task.tools=rules_tasks:add", "evaluation.final_k=1", setting])
         evaluation = BaseModelEvaluation(config, planned.subjects[0].trial, tmp_path / "bases", "base")
-        evaluation.measure_once(planned.problems, lambda setting=setting: measured.append(setting) or result.groups[0])
+        groups = result.groups[0]
+        evaluation.measure_once(planned.problems, lambda at=setting, groups=groups: measured.append(at) or (groups, []))
     assert measured == ["seed=0", *others]
 
 

@@ -164,7 +164,10 @@ def read_prepared_split(folder: Path) -> str | None:
 
 
 def _dataset_paths(task: TaskConfig, parameter: str) -> dict[str, Path]:
-    return data_paths(task, parameter) if parameter in data_path_parameters(task.name) else {}
+    """An evaluation names one of its benchmarks as the training set, too. That is no dataset to train on."""
+    paths = data_paths(task, parameter) if parameter in data_path_parameters(task.name) else {}
+    held_out = () if parameter == "eval" else _dataset_paths(task, "eval").values()
+    return {name: path for name, path in paths.items() if path not in held_out}
 
 
 def _find_required_dataset(task: TaskConfig, folder: Path, default_split: str) -> RequiredDataset | None:
