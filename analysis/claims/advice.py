@@ -29,6 +29,7 @@ from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.analysis.runs.setups import list_run_setups
 from minrl.config.run_names import RunDescription, format_run_descriptions
+from minrl.records.plan import EMPTY_PLAN
 
 MIN_STEPS = round(1 / WINDOW_SHARE)  # in a shorter run, no step counts as early
 FIRST_SEEDS = 4  # added to runs that are too few for a test
@@ -138,7 +139,9 @@ class CommandAdvisor:
                 return CommandSequence(
                     [
                         SuggestedCommand(
-                            self._format_confirm_command(source, list(map(int, declared)), (source.plan or {})["seeds"])
+                            self._format_confirm_command(
+                                source, list(map(int, declared)), (source.plan or EMPTY_PLAN)["seeds"]
+                            )
                         )
                     ]
                 )
@@ -195,7 +198,7 @@ class CommandAdvisor:
     def is_unfinished(self, verdict: ClaimVerdict) -> bool:
         """Whether the claim's sweep has planned trials of its variants that are still to be trained."""
         source = self.find_extendable_sweep(verdict)
-        if source is None or source.looks or "trials" not in (source.plan or {}):
+        if source is None or source.looks or not (source.plan or EMPTY_PLAN).get("trials"):
             return False
         # It reads all metrics.
         trials = source.cached((CommandAdvisor, get_trial_states), lambda: get_trial_states(source))
@@ -239,7 +242,7 @@ def _is_custom_sweep(source: Runs) -> bool:
     """Whether these runs differ from what a built-in sweep would train."""
     plan = source.plan
     if plan is None:
-        return any(source.read_column("model.path"))
+        return source.are_trials and any(source.read_column("model.path"))
     if "file" in plan:
         return Path(plan["file"]).suffix != ""
     overrides = [override for override in plan.get("overrides", ()) if not override.startswith(_REPLICATE)]
@@ -247,13 +250,13 @@ def _is_custom_sweep(source: Runs) -> bool:
 
 
 def _list_sweep_variants(source: Runs) -> set[str]:
-    return set((source.plan or {}).get("variants", ())) | set(source.variants)
+    return set((source.plan or EMPTY_PLAN).get("variants", ())) | set(source.variants)
 
 
 def _get_sweep_file(source: Runs) -> str:
     """The file as `minrl sweep` takes it. Older plans do not name it: built-in sweeps are then found by name."""
     default = f"{source.sweep}.yaml" if _is_custom_sweep(source) else source.sweep
-    return str((source.plan or {}).get("file", default))
+    return str((source.plan or EMPTY_PLAN).get("file", default))
 
 
 def _quote_file_or_archive(source: Runs) -> str:
@@ -269,7 +272,7 @@ def _quote_file_or_archive(source: Runs) -> str:
 
 def _choose_next_seeds(source: Runs, num_seeds: int) -> range:
     """The next seeds. The plan also lists those that `--only-seeds` has left out."""
-    first = max([int(source.runs["seed"].max()), *(source.plan or {}).get("seeds", ())]) + 1
+    first = max([int(source.runs["seed"].max()), *(source.plan or EMPTY_PLAN).get("seeds", ())]) + 1
     return range(first, first + num_seeds)
 
 

@@ -6,13 +6,13 @@
 import logging
 import re
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any
 
 from minrl.analysis.claims.catalogue import ClaimCatalogue
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import parse_seeds
+from minrl.records.plan import EMPTY_PLAN, Plan
 
 log = logging.getLogger(__name__)
 
@@ -45,9 +45,9 @@ def build_claim_declaration(catalogue: ClaimCatalogue, ids: Collection[int]) -> 
     return {str(claim_id): statements[claim_id] for claim_id in sorted(ids)}
 
 
-def get_declared_claims(plan: Mapping[str, Any] | None) -> Mapping[str, str]:
+def get_declared_claims(plan: Plan | None) -> Mapping[str, str]:
     """The `build_claim_declaration` in a plan; empty if the sweep is no confirmation."""
-    return dict((plan or {}).get("confirms") or {})
+    return dict((plan or EMPTY_PLAN).get("confirms") or {})
 
 
 def find_preregistered_claims(

@@ -8,6 +8,7 @@ from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.runs import Runs
 from minrl.core.values import format_axis_values, format_scalar, join_truncated
+from minrl.records.plan import EMPTY_PLAN
 
 _MAX_NAMED = 6  # variants, or groups of them with the same values
 
@@ -60,7 +61,7 @@ def advise_wider_axes(best: BestValues, runs: Runs) -> str | None:
 
     A shared axis grows for all of its variants, so that each keeps equally many values.
     """
-    planned, has_file = (runs.plan or {}).get("axes", {}), "axes" in (runs.plan or {})
+    planned, has_file = (runs.plan or EMPTY_PLAN).get("axes", {}), runs.plan is not None and "axes" in runs.plan
     lines = []
     for axis in best.axes:
         by_place: dict[str, list[str]] = {}

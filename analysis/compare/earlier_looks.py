@@ -8,6 +8,7 @@ from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.compare.selection import RunIdsByPair
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.means import MIN_UNITS
+from minrl.records.plan import EMPTY_PLAN
 
 
 def count_units_at_looks(pool: Runs, sides: Sequence[RunIdsByPair], is_paired: bool) -> tuple[int, ...]:
@@ -38,7 +39,7 @@ def _iter_seen_runs(pool: Runs) -> Iterator[frozenset[str]]:
     """For each look of each sweep, the ids of the runs that had finished."""
     trial_ids = dict(zip(pool.read_column("run_id"), pool.read_column("trial_id"), strict=True))
     for source in pool.pooled_from or (pool,):
-        looks = (source.plan or {}).get("earlier_looks", ())
+        looks = (source.plan or EMPTY_PLAN).get("earlier_looks", ())
         for count in range(1, len(looks) + 1):
             seen = set(chain.from_iterable(looks[:count]))
             yield frozenset(run for run, trial_id in trial_ids.items() if trial_id in seen)

@@ -18,6 +18,7 @@ from minrl.analysis.compare.ranking import AdjustedDifference
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.runs.completeness import RunState
 from minrl.core.values import pluralize
+from minrl.records.plan import EMPTY_PLAN
 
 NOT_COMPARED = "-"
 RATIO = "ratio"  # the unit of a column whose effects are ratios
@@ -190,7 +191,7 @@ def describe_rows(runs: Runs, variants: Collection[str], ranked: Sequence[Adjust
 
 def _count_trial_states(runs: Runs) -> dict[str, Counter[str]]:
     """The states of all planned trials, by variant. While trials are running, those without a run are waiting."""
-    stopped = {trial["trial_id"] for trial in (runs.plan or {}).get("trials", ()) if "stop_reason" in trial}
+    stopped = {trial["trial_id"] for trial in (runs.plan or EMPTY_PLAN).get("trials", ()) if "stop_reason" in trial}
     counts: dict[str, Counter[str]] = {}
     for run_id, trial_id, variant, state in zip(
         *map(runs.read_column, ("run_id", "trial_id", "variant", "state")), strict=True

@@ -67,6 +67,7 @@ from minrl.analysis.runs.settings import list_control_variants
 from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core.escapes import safe_figure_label
 from minrl.core.values import pluralize
+from minrl.records.plan import EMPTY_PLAN
 
 DEFAULT_BASELINE = "grpo"  # most methods are changes of GRPO
 _CONTROL_WORDS = {"baseline", "control", "vanilla"}
@@ -139,7 +140,7 @@ def choose_baseline(runs: Runs, requested: str | None = None) -> str:
         return str(runs.baseline)
     if runs.declared.chosen_baseline in present:
         return runs.declared.chosen_baseline
-    planned = [entry["variant"] for entry in (runs.plan or {}).get("trials", ()) if entry["variant"] in present]
+    planned = [entry["variant"] for entry in (runs.plan or EMPTY_PLAN).get("trials", ()) if entry["variant"] in present]
     controls = []
     if not runs.are_trials:
         controls = sorted(filter(_has_control_name, present), key=lambda name: (len(_split_into_words(name)), name))

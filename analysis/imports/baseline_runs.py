@@ -16,6 +16,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.core.encodings import decode_text
 from minrl.core.errors import ConfigError
+from minrl.records.imported import ImportMetadata
 
 
 def read_baseline(path: Path) -> Runs:
@@ -30,23 +31,23 @@ def read_baseline(path: Path) -> Runs:
             raise ValueError("it has no run, or a seed twice")
         names = dict(content["names"])
         setup = {name: content.get(name) for name in BASELINE_SETUP_COLUMNS}
-        plan: dict[str, Any] = {"benchmarks": dict(content["benchmarks"]), "names": names}
-        plan |= {"study_files": list(content.get("study_files", ())), "main": str(content.get("main", ""))}
-        plan["stated"] = {
+        metadata: ImportMetadata = {"benchmarks": dict(content["benchmarks"]), "names": names}
+        metadata |= {"study_files": list(content.get("study_files", ())), "main": str(content.get("main", ""))}
+        metadata["stated"] = {
             key: {"unit": str(metric["unit"]), "better": int(metric["better"])}
             for key, metric in content.get("stated", {}).items()
         }
-        plan |= _read_check_metadata(content, [cell.run_id for cell in cells])
+        metadata |= _read_check_metadata(content, [cell.run_id for cell in cells])
     except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
         cause = f"{error} is missing" if isinstance(error, KeyError) else str(error)
         raise ConfigError(f"the baseline {path} is corrupted ({cause}): restore it, or save it again") from error
-    runs = build_imported_study(f"{path.stem}@baseline", cells, (), {}, plan).runs()
+    runs = build_imported_study(f"{path.stem}@baseline", cells, (), {}, metadata).runs()
     table = runs.runs.assign(**{name: pd.array([text] * len(cells), dtype="string") for name, text in setup.items()})
     return replace(runs, runs=table)
 
 
-def _read_check_metadata(content: Mapping[str, Any], run_ids: Sequence[str]) -> dict[str, Any]:
-    """The entries of the plan that the conditions of a comparison read. Files of earlier releases lack some."""
+def _read_check_metadata(content: Mapping[str, Any], run_ids: Sequence[str]) -> ImportMetadata:
+    """The entries of the metadata that the conditions of a comparison read. Files of earlier releases lack some."""
     runs = dict(zip(run_ids, content["runs"], strict=True))
     id_records = content.get("problem_ids", {})
     listed_ids = {name: set(record["ids"].split()) for name, record in id_records.items()}

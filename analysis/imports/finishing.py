@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import count
-from typing import Any
 
 import numpy as np
 
@@ -28,6 +27,7 @@ from minrl.analysis.measures.evaluation_settings import (
 )
 from minrl.analysis.measures.histories import MIN_COMPLETE_SHARE
 from minrl.analysis.measures.name_words import is_result_metric
+from minrl.records.imported import ImportMetadata
 
 
 @dataclass
@@ -70,20 +70,20 @@ def finalize_runs(
 
 def run_import_checks(
     cells: Sequence[StudyCell], is_cut: bool, is_described: bool = False
-) -> tuple[dict[str, Any], list[str], list[str]]:
-    """Runs the checks. Returns entries for the study's plan, the settings for the run table, and import warnings.
+) -> tuple[ImportMetadata, list[str], list[str]]:
+    """Runs the checks. Returns entries for the study's metadata, the settings for the run table, and import warnings.
 
     is_cut: the user has dropped later steps with `until`.
     is_described: a study file was read. It keeps numbers such as the count of problems as settings, while detection
     makes them metrics.
     """
     study_warnings, import_warnings, settings = check_imported_runs(cells)
-    evidence = {
-        "reported": _collect_reported_failures(cells, is_cut),
-        "evaluations": _collect_evaluation_settings(cells, is_described),
-    }
-    plan = {"warnings": study_warnings, **{key: value for key, value in evidence.items() if value}}
-    return plan, settings, [*_describe_failed_runs(cells), *import_warnings]
+    metadata = ImportMetadata(warnings=study_warnings)
+    if reported := _collect_reported_failures(cells, is_cut):
+        metadata["reported"] = reported
+    if evaluations := _collect_evaluation_settings(cells, is_described):
+        metadata["evaluations"] = evaluations
+    return metadata, settings, [*_describe_failed_runs(cells), *import_warnings]
 
 
 def _collect_reported_failures(cells: Sequence[StudyCell], is_cut: bool) -> dict[str, str]:

@@ -4,7 +4,7 @@ import os
 import shlex
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, replace
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -29,13 +29,13 @@ from minrl.analysis.imports.study_file.description import (
     parse_study_file,
 )
 from minrl.analysis.imports.study_file.study import read_described_study
-from minrl.analysis.runs import IMPORTED
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core.addresses import redact_credentials
 from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path, write_atomically
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
+from minrl.records.imported import StoredDoubt, StoredDraft
 
 
 def read_or_detect_study(
@@ -59,14 +59,23 @@ def read_or_detect_study(
         return detected
     content = propose_study_file(detected, detected.root)
     arguments = shlex.join([*map(redact_credentials, sources), *options.arguments()])
-    doubts = [asdict(doubt) | {"question": escape_unprintable(doubt.question)} for doubt in detected.doubts]
-    draft = {
+    doubts = [
+        StoredDoubt(
+            question=escape_unprintable(doubt.question),
+            variants=doubt.variants,
+            axis=doubt.axis,
+            is_of_headline=doubt.is_of_headline,
+            ambiguous=doubt.ambiguous,
+        )
+        for doubt in detected.doubts
+    ]
+    draft: StoredDraft = {
         "doubts": doubts,
         "description": format_draft_yaml(content),
         "command": f"minrl describe {arguments}" if content else "",
     }
-    plan = {IMPORTED: {**detected.study.plan[IMPORTED], "draft": draft}}
-    return replace(detected, study=replace(detected.study, plan=plan))
+    metadata = detected.study.metadata | {"draft": draft}
+    return replace(detected, study=replace(detected.study, metadata=metadata))
 
 
 def _check_unused_study_file(source: str) -> str | None:

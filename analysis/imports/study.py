@@ -5,7 +5,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pandas as pd
@@ -20,6 +19,7 @@ from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.history import MetricHistory, concat_histories
 from minrl.core import keys
+from minrl.records.imported import ImportMetadata
 
 IMPORTED_RUN_STATES = ("done", "diverged", "failed", "interrupted")
 
@@ -75,7 +75,7 @@ class ImportedStudy:
     names: Mapping[str, str]
     table: pd.DataFrame
     axes: tuple[str, ...]
-    plan: Mapping[str, Any]
+    metadata: ImportMetadata
 
     def iter_histories(self) -> Iterator[MetricHistory]:
         """The logged values of each run, in the order of the table."""
@@ -95,17 +95,19 @@ class ImportedStudy:
         # Without their metrics, so that these are not kept in memory twice.
         cells = [replace(cell, run=replace(cell.run, metrics={})) for cell in self.cells if cell.scores]
         problems, source = partial(_collect_problem_scores, cells, self.names), self.cells[0].run.source
-        return Runs(self.name, self.table, metrics, self.axes, names, self.plan, source=source, problems=problems)
+        return Runs(
+            self.name, self.table, metrics, self.axes, names, source=source, problems=problems, imported=self.metadata
+        )
 
 
 def build_imported_study(
-    name: str, cells: Sequence[StudyCell], settings: Sequence[str], names: Mapping[str, str], plan: Mapping[str, Any]
+    name: str, cells: Sequence[StudyCell], settings: Sequence[str], names: Mapping[str, str], metadata: ImportMetadata
 ) -> ImportedStudy:
-    """Builds the study. The run table keeps `settings`. plan: what else every command must know."""
+    """Builds the study. The run table keeps `settings`. metadata: what else every command must know."""
     table, axes = build_run_table([_to_stored_run(name, cell, settings) for cell in cells])
     if numbered := sorted(cell.run_id for cell in cells if not cell.has_seed and not cell.is_reference):
-        plan = {**plan, "without_seed": numbered}
-    return ImportedStudy(name, cells, names, table, axes, {"imported": {"names": dict(names), **plan}})
+        metadata = {**metadata, "without_seed": numbered}
+    return ImportedStudy(name, cells, names, table, axes, {"names": dict(names), **metadata})
 
 
 def _collect_problem_scores(cells: Sequence[StudyCell], names: Mapping[str, str]) -> pa.Table | None:
@@ -149,7 +151,7 @@ class ImportResult:
     """A study, and how it was read.
 
     lines: a few lines for the user: runs, variants, seeds, steps, the headline, skipped files and other readings.
-    warnings: about this import. Those that apply to every result are in the study's plan.
+    warnings: about this import. Those that apply to every result are in the study's metadata.
     doubts, families, root: of a detected reading, its open questions, the files that it uses, and their folder.
     """
 

@@ -50,9 +50,9 @@ def write_imported_study(study: ImportedStudy, target: Path, replace: bool = Tru
         empty_metrics,
         study.axes,
         grid_cells,
-        study.plan,
         source=str(target),
         problems=study.problems,
+        imported=study.metadata,
     )
     if not target.parent.exists():
         target.parent.mkdir(parents=True, exist_ok=True)

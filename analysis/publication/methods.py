@@ -32,6 +32,7 @@ from minrl.analysis.runs.tuning import TUNED_VERDICT_LIMIT, list_tuned_variants
 from minrl.analysis.statistics.means import MIN_BASES_FOR_RECIPE, MIN_UNITS
 from minrl.core import keys
 from minrl.core.values import pluralize
+from minrl.records.plan import EMPTY_PLAN
 
 _TEST_DESCRIPTIONS = {
     ComparisonMethod.paired: "we paired runs by seed, and used a two-sided paired t test",
@@ -308,7 +309,7 @@ def _list_tuning_records(results: PublicationResults) -> list[tuple[Mapping[str,
     table = _select_trained_runs(results)
     records = []
     for runs in results.comparisons.sources:
-        tuned, record = list_tuned_variants(runs), (runs.plan or {}).get("tuned", {})
+        tuned, record = list_tuned_variants(runs), (runs.plan or EMPTY_PLAN).get("tuned", {})
         for settings in dict.fromkeys(tuned.values()):
             variants = [variant for variant in tuned if tuned[variant] == settings]
             rows = table[table.index.isin(runs.runs["run_id"]) & table["variant"].isin(variants)]

@@ -26,7 +26,10 @@ from minrl.analysis.runs.contents import find_standard_runs
 from minrl.analysis.runs.declarations import Declarations, parse_declarations
 from minrl.core import keys
 from minrl.core.errors import ConfigError, did_you_mean
+from minrl.records.environment import TrialEnvironment
+from minrl.records.imported import ImportMetadata
 from minrl.records.origin import Origin
+from minrl.records.plan import EMPTY_PLAN, Plan, PlanEntry
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -38,7 +41,7 @@ warnings.filterwarnings("ignore", "DataFrame is highly fragmented", pd.errors.Pe
 
 
 ALL_KEYS = ("*",)
-IMPORTED = "imported"  # marks the plan of runs that another tool logged, and names their folder in the runs folder
+IMPORTED = "imported"  # the folder in the runs folder with the studies that other tools have logged
 UNTRAINED_SUFFIX = (
     "@0"  # suffix of run ids that stand for the untrained model: in minrl's runs, "abc@0" is step 0 of run "abc"
 )
@@ -76,6 +79,7 @@ class Runs:
     variant's colour does not depend on the others.
     axes: the dotted names of the sweep's axes.
     plan: the plan.json of the sweep's newest submission, None if the store has none.
+        imported: what the files of another tool declare about its runs; None for the trials of a sweep.
     environments: the distinct environments of the trials (package versions, hardware), if they were requested.
     source: where the runs were read from, for messages.
     held: the values of axes to which the runs were restricted (`slices.select_by_settings`).
@@ -103,12 +107,12 @@ class Runs:
     metrics: pd.DataFrame
     axes: tuple[str, ...]
     points: tuple[str, ...]
-    plan: Mapping[str, Any] | None = None
-    environments: tuple[Mapping[str, Any], ...] = ()
+    plan: Plan | None = None
+    environments: tuple[TrialEnvironment, ...] = ()
     source: str = field(default="", repr=False)  # an address may hold a password
     held: Mapping[str, Any] = field(default_factory=dict)
     pooled_looks: tuple[int, ...] = ()
-    known_missing: tuple[Mapping[str, Any], ...] | None = None
+    known_missing: tuple[PlanEntry, ...] | None = None
     unread: tuple[str, ...] = ()
     problems: Callable[[], pa.Table | None] | None = field(default=None, repr=False)
     pooled_from: tuple[Runs, ...] = field(default=(), repr=False)
@@ -123,6 +127,7 @@ class Runs:
     until: int | None = None
     origins: Mapping[str, Origin] = field(default_factory=dict, repr=False)
     outputs: frozenset[str] = field(default=frozenset(), repr=False)
+    imported: ImportMetadata | None = field(default=None, repr=False)
 
     def select(self, variants: Collection[str]) -> Runs:
         """Keeps only these variants. Raises `ConfigError` for a variant that the sweep does not have."""
@@ -249,11 +254,11 @@ class Runs:
         return frozenset((*self.logged, *self.unread))
 
     @cached_property
-    def missing(self) -> tuple[Mapping[str, Any], ...]:
+    def missing(self) -> tuple[PlanEntry, ...]:
         """The planned trials that are still to start, as the plan lists them: variant, seed, axes, trial_id."""
         if self.known_missing is not None:
             return self.known_missing
-        planned = (self.plan or {}).get("trials", ())
+        planned = (self.plan or EMPTY_PLAN).get("trials", ())
         started = set(self.runs["trial_id"].dropna().tolist()) if planned else set()
         return tuple(trial for trial in planned if trial["trial_id"] not in started and "stop_reason" not in trial)
 
@@ -289,12 +294,12 @@ class Runs:
     @cached_property
     def declared(self) -> Declarations:
         """What the files declare about these runs, such as their benchmarks and the names of their metrics."""
-        return parse_declarations((self.plan or {}).get(IMPORTED) or {})
+        return parse_declarations(self.imported or {})
 
     @cached_property
     def are_trials(self) -> bool:
         """Whether minrl has started all runs. Their settings are then complete, and a sweep can add more of them."""
-        return IMPORTED not in (self.plan or {})
+        return self.imported is None
 
     @cached_property
     def has_standard_settings(self) -> bool:
@@ -318,7 +323,7 @@ class Runs:
     @property
     def looks(self) -> tuple[int, ...]:
         """The numbers of seeds after which the study is tested (planned looks); empty for a study of fixed size."""
-        return self.pooled_looks or tuple((self.plan or {}).get("looks") or ())
+        return self.pooled_looks or tuple((self.plan or EMPTY_PLAN).get("looks") or ())
 
     @cached_property
     def selected_cells(self) -> list[str]:

@@ -16,7 +16,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 from urllib.parse import quote
 
 import pandas as pd
@@ -35,6 +34,7 @@ from minrl.analysis.runs.upgrade import StoredSweep
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.limits import LimitError, check_unpacked_size, check_value_count
 from minrl.core.tables.sizes import CELLS_PER_VALUE, measure_parquet_size
+from minrl.records.archive import ArchivedSweep, split_archived_plan
 from minrl.records.masked_copies import mask_environment
 from minrl.records.origin import Origin
 from minrl.records.source import CODE_DIR
@@ -57,7 +57,7 @@ def read_archive(path: Path, sweep: str | None = None, metric_keys: Sequence[str
         if sweep is not None and sweep not in names:
             raise make_unknown_sweep_error(sweep, names, str(path))
         entries = [entry for entry in manifest["sweeps"] if sweep in (None, entry["name"])]
-        names = [entry[table] for entry in entries for table in ("runs", "metrics")]
+        names = [name for entry in entries for name in (entry["runs"], entry["metrics"])]
         tables = _read_tables(path, archive, names, manifest["members"])
         return [_read_sweep(path, entry, next(tables), next(tables), metric_keys) for entry in entries]
 
@@ -123,9 +123,7 @@ def _open_archive(path: Path) -> zipfile.ZipFile:
         raise ConfigError(f"{path} is not an archive: {error}; `minrl export` makes one") from error
 
 
-def _read_sweep(
-    path: Path, entry: Mapping[str, Any], table: pa.Table, metrics: pa.Table, patterns: Sequence[str]
-) -> Runs:
+def _read_sweep(path: Path, entry: ArchivedSweep, table: pa.Table, metrics: pa.Table, patterns: Sequence[str]) -> Runs:
     try:
         runs = _build_runs(entry, table, metrics, patterns, str(path))
         get_trial_states(runs)  # all commands need this first, and it checks the plan and the states of the runs
@@ -164,11 +162,11 @@ def _translate_read_errors(path: Path, name: str) -> Iterator[None]:
         raise ConfigError(f"{path}: {name} is not a table that this version reads: {error}") from error
 
 
-def _build_runs(
-    entry: Mapping[str, Any], runs: pa.Table, metrics: pa.Table, patterns: Sequence[str], source: str
-) -> Runs:
+def _build_runs(entry: ArchivedSweep, runs: pa.Table, metrics: pa.Table, patterns: Sequence[str], source: str) -> Runs:
     axes = tuple(entry["axes"])
-    stored = StoredSweep(_arrow_to_run_table(runs, axes), MetricHistory.from_arrow(metrics), axes, entry["plan"])
+    plan, imported = split_archived_plan(entry)
+    table, history = _arrow_to_run_table(runs, axes), MetricHistory.from_arrow(metrics)
+    stored = StoredSweep(table, history, axes, plan, imported=imported)
     origins = {digest: Origin.from_dict(content) for digest, content in entry.get("origins", {}).items()}
     assembled = assemble_runs(entry["name"], stored, patterns, origins)
     return replace(assembled, environments=tuple(map(mask_environment, entry["environments"])), source=source)

@@ -13,7 +13,6 @@ from datetime import UTC, datetime
 from importlib.metadata import PackageNotFoundError, version
 from itertools import islice
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import pandas as pd
@@ -25,7 +24,6 @@ from minrl.analysis.runs.archive import AXES_COLUMN, sweep_folder_name
 from minrl.analysis.runs.contents import strip_plan_paths, strip_table_paths
 from minrl.analysis.runs.evaluations import drop_stored_folders, list_evaluation_folders
 from minrl.analysis.runs.frames import to_python_scalar
-from minrl.analysis.runs.manifest import ARCHIVE_FORMAT, MANIFEST_FILE
 from minrl.analysis.runs.problems import PROBLEMS_TABLE
 from minrl.analysis.runs.samples import RESPONSE_FOLDERS, SOLVED_FOLDER
 from minrl.analysis.runs.step_tables import collect_step_tables
@@ -42,6 +40,7 @@ from minrl.core.files import atomic_path
 from minrl.core.installation import installed_version
 from minrl.core.notes import print_note_once
 from minrl.core.terminal import escape_unprintable, with_progress_bar
+from minrl.records.archive import ARCHIVE_FORMAT, MANIFEST_FILE, ArchivedSweep, ArchiveManifest, ImportedPlan
 from minrl.records.directory import TrialRecord
 from minrl.records.masked_copies import read_masked_file
 from minrl.records.source import list_private_files, list_withheld_code
@@ -61,7 +60,7 @@ def write_archive(
     replace: bool = True,
     logs: bool = False,
     code: bool = False,
-) -> dict[str, Any]:
+) -> ArchiveManifest:
     """Writes `sources` to `path` and returns the manifest. If writing fails, no file is left.
 
     metric_keys: shell patterns of the metrics to keep; by default all except ``timing_s/*``.
@@ -89,7 +88,7 @@ def write_archive(
 
 def write_streamed_archive(
     path: Path, runs: Runs, histories: Iterator[MetricHistory], replace: bool = True
-) -> dict[str, Any]:
+) -> ArchiveManifest:
     """Like `write_archive`, for one study whose points come run by run, so that they need not fit into memory.
 
     `runs` has no metrics. `histories` are in the order of its table.
@@ -108,9 +107,9 @@ def write_streamed_archive(
 
 
 def _write_zip_with_manifest(
-    path: Path, entries: Sequence[Mapping[str, Any]], members: dict[str, bytes], replace: bool
-) -> dict[str, Any]:
-    manifest = {
+    path: Path, entries: list[ArchivedSweep], members: dict[str, bytes], replace: bool
+) -> ArchiveManifest:
+    manifest: ArchiveManifest = {
         "format": ARCHIVE_FORMAT,
         "created": _get_creation_time().isoformat(timespec="seconds"),
         "packages": {"python": platform.python_version(), **_get_package_versions()},
@@ -123,7 +122,7 @@ def _write_zip_with_manifest(
 
 def _serialize_sweep(
     runs: Runs, metric_keys: Sequence[str] | None, kinds: Sequence[str]
-) -> tuple[dict[str, Any], dict[str, bytes]]:
+) -> tuple[ArchivedSweep, dict[str, bytes]]:
     metrics = _extract_metric_history(runs, metric_keys)
     folder = sweep_folder_name(runs.sweep)
     files = {f"{folder}/runs.parquet": _run_table_to_arrow(runs), f"{folder}/metrics.parquet": metrics.to_arrow()}
@@ -154,10 +153,11 @@ def _read_private_files(runs: Runs, logs: bool, code: bool) -> dict[str, bytes]:
     }
 
 
-def _build_manifest_entry(runs: Runs, num_values: int, recorded: Collection[str]) -> dict[str, Any]:
+def _build_manifest_entry(runs: Runs, num_values: int, recorded: Collection[str]) -> ArchivedSweep:
     """The sweep's entry in the manifest."""
     table, folder = runs.runs, sweep_folder_name(runs.sweep)
-    return {
+    plan = runs.plan if runs.imported is None else ImportedPlan(imported=runs.imported)
+    entry: ArchivedSweep = {
         "name": runs.sweep,
         "runs": f"{folder}/runs.parquet",
         "metrics": f"{folder}/metrics.parquet",
@@ -170,10 +170,12 @@ def _build_manifest_entry(runs: Runs, num_values: int, recorded: Collection[str]
         "git_commits": sorted(set(table["git_commit"].dropna())),
         "git_dirty": bool(table["git_dirty"].any()),
         "code_hashes": sorted(set(table["code_hash"].dropna())),
-        "environments": [dict(environment) for environment in runs.environments],
-        "plan": strip_plan_paths(runs.plan),
-        **({"origins": {digest: origin.to_dict() for digest, origin in runs.origins.items()}} if runs.origins else {}),
+        "environments": list(runs.environments),
+        "plan": strip_plan_paths(plan),
     }
+    if runs.origins:
+        entry["origins"] = {digest: origin.to_dict() for digest, origin in runs.origins.items()}
+    return entry
 
 
 def _stream_to_parquet(histories: Iterator[MetricHistory]) -> tuple[bytes, int]:

@@ -6,6 +6,7 @@ from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.frames import build_metric_table
 from minrl.analysis.runs.origins import find_variant_outputs
 from minrl.analysis.runs.upgrade import StoredSweep, upgrade_runs
+from minrl.core.masking import mask_secrets
 from minrl.records.masked_copies import mask_plan
 from minrl.records.origin import Origin
 
@@ -14,7 +15,7 @@ def assemble_runs(
     sweep: str, stored: StoredSweep, metric_keys: Sequence[str] = ALL_KEYS, origins: Mapping[str, Origin] | None = None
 ) -> Runs:
     """The runs in today's form, with the metrics that match the shell patterns `metric_keys`."""
-    table, history, axes, plan, _ = upgrade_runs(stored)
+    table, history, axes, plan, _, imported = upgrade_runs(stored)
     return Runs(
         sweep,
         table,
@@ -25,4 +26,5 @@ def assemble_runs(
         unread=history.list_unmatched_keys(metric_keys),
         origins=origins or {},
         outputs=find_variant_outputs(table, origins or {}),
+        imported=mask_secrets(imported),
     )

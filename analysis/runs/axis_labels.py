@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -12,6 +12,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_grid_cell, format_grid_cells
 from minrl.analysis.runs.pool import gather_metrics
 from minrl.analysis.runs.replicates import BASE_SEED
+from minrl.records.plan import PlanEntry
 
 _REPLICATE_AXES = ("seed", BASE_SEED)
 
@@ -76,7 +77,7 @@ def _split_label(label: str) -> set[tuple[str, str | float]]:
     return parts
 
 
-def _label_trial(trial: Mapping[str, Any]) -> dict[str, Any]:
+def _label_trial(trial: PlanEntry) -> PlanEntry:
     studied = {axis: value for axis, value in trial["axes"].items() if axis not in _REPLICATE_AXES}
     remaining = {axis: value for axis, value in trial["axes"].items() if axis in _REPLICATE_AXES}
     return {**trial, "variant": format_grid_cell(trial["variant"], studied), "axes": remaining}

@@ -6,6 +6,7 @@ from typing import Any
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_setting_value, list_used_axis_values
 from minrl.analysis.runs.searches import list_searched_axes
+from minrl.records.plan import EMPTY_PLAN
 
 BEST, MEAN = "best", "mean"  # values of `Runs.axis_rules`
 _LEARNING_RATES = ("lr", "lr_scale", "learning_rate")
@@ -52,7 +53,7 @@ def are_numbers(values: Sequence[Any]) -> bool:
 def _plans_different_values(runs: Runs, axis: str) -> bool:
     """Whether a sweep file gives its variants different values. Sweeps that only overlap are compared where they do."""
     for part in runs.pooled_from or (runs,):
-        shared = (part.plan or {}).get("axes", {})
+        shared = (part.plan or EMPTY_PLAN).get("axes", {})
         lists = [axes[axis] for axes in (shared, *shared.values()) if isinstance(axes, dict) and axis in axes]
         if len({frozenset(map(repr, values)) for values in lists}) > 1:
             return True

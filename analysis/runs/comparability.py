@@ -28,6 +28,7 @@ from minrl.config.run_names import short_model_name
 from minrl.config.schema import operational_settings
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.records.plan import EMPTY_PLAN
 
 log = logging.getLogger(__name__)
 
@@ -245,7 +246,7 @@ def is_studied_setting(runs: Runs, name: str) -> bool:
 def _list_varied_in_sweep(source: Runs) -> Sequence[str]:
     if not source.are_trials:  # the import has already warned about differences
         return ("*",)
-    overrides = chain.from_iterable((source.plan or {}).get("variants", {}).values())
+    overrides = chain.from_iterable((source.plan or EMPTY_PLAN).get("variants", {}).values())
     names = dict.fromkeys(override.lstrip("+~").partition("=")[0].partition("@")[0] for override in overrides)
     if "scale" in names:
         return ("*",)

@@ -15,6 +15,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_grid_cell
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.values import join_truncated
+from minrl.records.plan import EMPTY_PLAN, PlanEntry
 
 COLUMNS = ["variant", "point", "seed", "trial_id", "standing", "step", "steps", "last_point", "reason"]
 
@@ -46,7 +47,7 @@ def get_trial_states(runs: Runs) -> pd.DataFrame:
 
 
 def _build_state_table(runs: Runs) -> pd.DataFrame:
-    plan = runs.plan or {}
+    plan = runs.plan or EMPTY_PLAN
     rows = _build_run_rows(runs)
     by_trial = {row["trial_id"]: row for row in rows}
     planned = [_build_planned_row(entry, by_trial.get(entry["trial_id"])) for entry in plan.get("trials", ())]
@@ -66,7 +67,7 @@ def describe_unfinished_trials(runs: Runs) -> str | None:
     Example: ``sweep s is incomplete: of 10 trials 2 missing (grpo seeds 3-4), 1 diverged (raft seed 0)``. For stopped
     trials, it includes the reasons.
     """
-    planned = {entry["trial_id"] for entry in (runs.plan or {}).get("trials", ())}
+    planned = {entry["trial_id"] for entry in (runs.plan or EMPTY_PLAN).get("trials", ())}
     if planned <= set(runs.read_column("trial_id")) and set(runs.read_column("state")) == {RunState.done}:
         return None  # the usual case needs no table
     table = get_trial_states(runs)
@@ -103,7 +104,7 @@ def _build_run_rows(runs: Runs) -> list[dict[str, Any]]:
     return [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
 
 
-def _build_planned_row(entry: Mapping[str, Any], row: Mapping[str, Any] | None) -> dict[str, Any]:
+def _build_planned_row(entry: PlanEntry, row: Mapping[str, Any] | None) -> dict[str, Any]:
     axes = entry["axes"]
     trial = {
         "variant": entry["variant"],

@@ -3,28 +3,28 @@
 minrl gives no test, verdict or text for a paper from a draft, because the interpretation may be wrong.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Any
 
-from minrl.analysis.runs import IMPORTED, Runs
+from minrl.analysis.runs import Runs
 from minrl.core.errors import ConfigError
+from minrl.records.imported import ImportMetadata, StoredDoubt, StoredDraft
 
 ACCEPT_DRAFT_HINT = "add --accept-draft if the reading is right"
 _MAX_QUESTIONS = 3  # questions that are shown
 
 
-def _list_import_metadata(sources: Sequence[Runs]) -> list[Mapping[str, Any]]:
+def _list_import_metadata(sources: Sequence[Runs]) -> list[ImportMetadata]:
     parts = (runs for source in sources for runs in source.pooled_from or (source,))
-    return [(runs.plan or {}).get(IMPORTED) or {} for runs in parts]
+    return [runs.imported for runs in parts if runs.imported is not None]
 
 
-def _list_drafts(sources: Sequence[Runs]) -> list[Mapping[str, Any]]:
-    return [plan["draft"] for plan in _list_import_metadata(sources) if "draft" in plan]
+def _list_drafts(sources: Sequence[Runs]) -> list[StoredDraft]:
+    return [metadata["draft"] for metadata in _list_import_metadata(sources) if "draft" in metadata]
 
 
-def _list_doubts(sources: Sequence[Runs], variants: Collection[str] | None = None) -> list[Mapping[str, Any]]:
-    """The fields of each `ImportDoubt`."""
+def _list_doubts(sources: Sequence[Runs], variants: Collection[str] | None = None) -> list[StoredDoubt]:
     doubts = [doubt for draft in _list_drafts(sources) for doubt in draft["doubts"]]
     if variants is None:
         return doubts
@@ -39,10 +39,10 @@ def list_open_questions(sources: Sequence[Runs], names_metric: bool = False, of_
     names_metric = names_metric or any(source.main_metrics for source in sources)
     unanswered = []
     for doubt in _list_doubts(sources):
-        if axis := doubt["axis"]:
+        if axis := doubt.get("axis"):
             is_open = of_axes and any(axis in source.runs and source.runs[axis].nunique() > 1 for source in sources)
         else:
-            is_open = not (names_metric and doubt["is_of_headline"])
+            is_open = not (names_metric and doubt.get("is_of_headline"))
         if is_open:
             unanswered.append(doubt["question"])
     return list(dict.fromkeys(unanswered))
@@ -50,7 +50,7 @@ def list_open_questions(sources: Sequence[Runs], names_metric: bool = False, of_
 
 def list_import_choices(sources: Sequence[Runs]) -> list[dict[str, Any]]:
     """The choices that the import made automatically, each with the arguments that select an alternative, if any."""
-    return [dict(choice) for plan in _list_import_metadata(sources) for choice in plan.get("choices", ())]
+    return [dict(choice) for metadata in _list_import_metadata(sources) for choice in metadata.get("choices", ())]
 
 
 def format_draft_heading(sources: Sequence[Runs]) -> list[str]:
@@ -86,11 +86,11 @@ def format_draft_advice(sources: Sequence[Runs]) -> str:
     )
 
 
-def _blocks_results(doubt: Mapping[str, Any], metrics: Collection[str]) -> bool:
+def _blocks_results(doubt: StoredDoubt, metrics: Collection[str]) -> bool:
     """Whether the doubt blocks results on these metrics. Without metrics, the main metric is meant."""
-    if not doubt["is_of_headline"]:
-        return not doubt["axis"]
-    ambiguous = set(doubt["ambiguous"])
+    if not doubt.get("is_of_headline"):
+        return not doubt.get("axis")
+    ambiguous = set(doubt.get("ambiguous", ()))
     return bool(ambiguous & set(metrics) if metrics else ambiguous)
 
 
@@ -114,9 +114,10 @@ def require_no_open_questions(
         raise ConfigError(
             f"{result_name} cannot rest on a draft: {listed} To settle this, {format_draft_advice(sources)}"
         )
-    return [_clear_draft_status(runs) if _list_drafts([runs]) and runs.plan else runs for runs in sources]
+    return [_clear_draft_status(runs) if _list_drafts([runs]) else runs for runs in sources]
 
 
 def _clear_draft_status(runs: Runs) -> Runs:
-    plan = {key: value for key, value in (runs.plan or {}).get(IMPORTED, {}).items() if key != "draft"}
-    return replace(runs, plan={**(runs.plan or {}), IMPORTED: plan})
+    metadata = (runs.imported or ImportMetadata()).copy()
+    metadata.pop("draft", None)
+    return replace(runs, imported=metadata)

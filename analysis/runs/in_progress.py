@@ -18,6 +18,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.values import pluralize
 from minrl.records.directory import LifecycleState, TrialRecord
 from minrl.records.earlier_ends import find_earlier_end, list_earlier_end_steps
+from minrl.records.plan import EMPTY_PLAN, Plan
 from minrl.records.reevaluation import read_final_eval_settings
 from minrl.records.repair import find_record_damage
 from minrl.records.stop_request import read_stop_request
@@ -27,7 +28,7 @@ _STEPS = "trainer.steps"
 _WAITS_AT_STEP = "waits to continue from step "
 
 
-def add_stop_requests(plan: Mapping[str, Any], sweep_dir: Path) -> dict[str, Any]:
+def add_stop_requests(plan: Plan, sweep_dir: Path) -> Plan:
     """The plan, with a ``stop_reason`` for each trial that the user has stopped."""
     trials = []
     for trial in plan["trials"]:
@@ -36,13 +37,11 @@ def add_stop_requests(plan: Mapping[str, Any], sweep_dir: Path) -> dict[str, Any
     return {**plan, "trials": trials}
 
 
-def apply_plan_to_runs(
-    runs: Sequence[StoredRun], plan: Mapping[str, Any] | None, folders: Mapping[str, Path]
-) -> list[StoredRun]:
+def apply_plan_to_runs(runs: Sequence[StoredRun], plan: Plan | None, folders: Mapping[str, Path]) -> list[StoredRun]:
     """Gives the runs their planned length. A finished run with work left is interrupted, as in `minrl status`."""
-    planned = {trial["trial_id"]: trial for trial in (plan or {}).get("trials", ())}
+    planned = {trial["trial_id"]: trial for trial in (plan or EMPTY_PLAN).get("trials", ())}
     return [
-        _apply_planned_trial(run, planned.get(run.tags.get(keys.TAG_TRIAL_ID), {}), folders.get(run.run_id))
+        _apply_planned_trial(run, planned.get(run.tags.get(keys.TAG_TRIAL_ID, ""), {}), folders.get(run.run_id))
         for run in runs
     ]
 

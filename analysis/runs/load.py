@@ -1,10 +1,10 @@
 """Loads the runs of one sweep from its trial folders or from an MLflow store."""
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import cast
 
 from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.assembly import assemble_runs
@@ -25,9 +25,10 @@ from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError, DamagedError, did_you_mean
 from minrl.core.values import pluralize
 from minrl.records.directory import ORIGIN_FILE
+from minrl.records.environment import TrialEnvironment
 from minrl.records.masked_copies import mask_environment
 from minrl.records.origin import Origin
-from minrl.records.plan import PLAN_FILE
+from minrl.records.plan import PLAN_FILE, Plan
 from minrl.records.tracking.sweep_choice import strip_sweep_id
 
 ReadProgress = Callable[[int, int], None]  # arguments: runs read so far, runs to read
@@ -62,7 +63,7 @@ def load_sweep_runs(
         plans = (
             read_json_artifact(store, parent, PLAN_FILE) for parent in store.runs(sweep, "sweep") if parent.is_current
         )
-        plan = next((plan for plan in plans if plan is not None), None)
+        plan = next((cast(Plan, plan) for plan in plans if plan is not None), None)
         if plan is not None and isinstance(store, CombinedStore):
             plan = add_stop_requests(plan, Path(store.identity, sweep))
         folders = store.local if isinstance(store, CombinedStore) else {}
@@ -133,17 +134,16 @@ def _read_metric_history(
     return cache.get_history(runs, read_from_store)
 
 
-def _read_environments(store: RunStore, trials: Sequence[StoredRun]) -> tuple[Mapping[str, Any], ...]:
+def _read_environments(store: RunStore, trials: Sequence[StoredRun]) -> tuple[TrialEnvironment, ...]:
     """environment.json of one run for each combination of commit, code and hardware, without the host's name."""
     distinct = {
         (run.minrl_commit, run.tags.get(keys.TAG_CODE_HASH), run.tags.get(keys.TAG_HARDWARE)): run for run in trials
     }
     files = [read_json_artifact(store, run, "environment.json") for run in distinct.values()]
-    return tuple(
-        {name: value for name, value in mask_environment(environment).items() if name != "host"}
-        for environment in files
-        if environment is not None
-    )
+    environments = tuple(mask_environment(cast(TrialEnvironment, file)) for file in files if file is not None)
+    for environment in environments:
+        environment.pop("host", None)
+    return environments
 
 
 def _read_origins(store: RunStore, trials: Sequence[StoredRun]) -> dict[str, Origin]:

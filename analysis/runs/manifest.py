@@ -7,14 +7,12 @@ import zipfile
 import zlib
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
 
 from minrl.core.errors import ConfigError
 from minrl.core.limits import LimitError, parse_json
 from minrl.core.tables.sizes import open_zip_member
+from minrl.records.archive import ARCHIVE_FORMAT, MANIFEST_FILE, ArchiveManifest
 
-ARCHIVE_FORMAT = 1
-MANIFEST_FILE = "manifest.json"
 MAX_MANIFEST_BYTES = 2**28  # bytes, unpacked; a thousand trials need about 300,000
 ENTRY_FIELD_TYPES: Mapping[str, type | tuple[type, ...]] = {  # the fields of a sweep that are read, with their types
     "name": str,
@@ -29,14 +27,14 @@ ENTRY_FIELD_TYPES: Mapping[str, type | tuple[type, ...]] = {  # the fields of a 
 ZIP_READ_ERRORS = (zipfile.BadZipFile, zlib.error, KeyError, TypeError, ValueError, OSError, EOFError, RuntimeError)
 
 
-def read_manifest(path: Path, archive: zipfile.ZipFile) -> dict[str, Any]:
+def read_manifest(path: Path, archive: zipfile.ZipFile) -> ArchiveManifest:
     """The manifest. Raises `ConfigError`, in one line, if it is missing, incomplete or of a newer format."""
     try:
         if archive.getinfo(MANIFEST_FILE).file_size > MAX_MANIFEST_BYTES:
             raise LimitError(
                 f"it unpacks to more than the limit of {MAX_MANIFEST_BYTES // 2**20} MiB: export fewer sweeps"
             )
-        manifest: dict[str, Any] = parse_json(read_member(archive, MANIFEST_FILE))
+        manifest: ArchiveManifest = parse_json(read_member(archive, MANIFEST_FILE))
         version = int(manifest["format"])
     except LimitError as error:
         raise LimitError(f"{path}: {MANIFEST_FILE}: {error}") from error

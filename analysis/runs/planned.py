@@ -13,6 +13,7 @@ from minrl.config import TrialConfig
 from minrl.config.compose import flatten_config
 from minrl.core import keys
 from minrl.core.values import format_scalar
+from minrl.records.plan import Plan
 
 
 @dataclass(frozen=True)
@@ -26,7 +27,7 @@ class PlannedRun:
     config: TrialConfig
 
 
-def build_planned_runs(sweep: str, plan: Mapping[str, Any], trials: Sequence[PlannedRun]) -> Runs:
+def build_planned_runs(sweep: str, plan: Plan, trials: Sequence[PlannedRun]) -> Runs:
     """The runs as they will be read when all trials are done. The run ids are the trial ids."""
     table, axes = build_run_table([_to_stored_run(sweep, trial) for trial in trials])
     grid_cells = tuple(dict.fromkeys(table["point"]))

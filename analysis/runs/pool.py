@@ -19,7 +19,6 @@ import pandas as pd
 from pandas.api.types import union_categoricals
 
 from minrl.analysis.runs import (
-    IMPORTED,
     Runs,
 )
 from minrl.analysis.runs.contents import PROGRAM_SETTINGS
@@ -30,6 +29,8 @@ from minrl.analysis.runs.stores.history import MetricHistory, matches_any_glob
 from minrl.config import default_settings
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.records.imported import ImportMetadata
+from minrl.records.plan import PlanEntry
 
 log = logging.getLogger(__name__)
 
@@ -98,7 +99,8 @@ def _merge_sources(sources: Sequence[Runs], accept: bool) -> Runs:
         gather_metrics(sources, tables, table, axes),
         axes,
         tuple(map(str, grid_cells)),
-        plan=sources[0].plan if len(sources) == 1 else _merge_plans(sources),
+        plan=sources[0].plan if len(sources) == 1 else None,
+        imported=sources[0].imported if len(sources) == 1 else _merge_import_metadata(sources),
         environments=tuple(environment for source in sources for environment in source.environments),
         source=" and ".join(dict.fromkeys(source.source for source in sources if source.source)),
         pooled_looks=max((source.looks for source in sources), key=len),
@@ -122,26 +124,27 @@ def _merge_sources(sources: Sequence[Runs], accept: bool) -> Runs:
 def align_single_run_seeds(runs: Runs) -> Runs:
     """If each variant has one run, and no sweep has planned their seeds, gives all the lowest, so that they pair."""
     table, seeds = runs.runs, runs.runs["seed"]
-    if runs.are_trials or seeds.nunique() < 2 or table.groupby("variant")["seed"].nunique().max() > 1:
+    if runs.imported is None or seeds.nunique() < 2 or table.groupby("variant")["seed"].nunique().max() > 1:
         return runs
     changed = runs.seedless_ids.union(table.loc[seeds != seeds.min(), "run_id"])
-    plan = {IMPORTED: {**(runs.plan or {})[IMPORTED], "without_seed": sorted(changed)}}
-    return replace(runs, runs=table.assign(seed=seeds.min()), metrics=runs.metrics.assign(seed=seeds.min()), plan=plan)
+    imported = runs.imported | {"without_seed": sorted(changed)}
+    return replace(
+        runs, runs=table.assign(seed=seeds.min()), metrics=runs.metrics.assign(seed=seeds.min()), imported=imported
+    )
 
 
-def _list_missing_trials(sources: Sequence[Runs], table: pd.DataFrame) -> tuple[Mapping[str, Any], ...]:
+def _list_missing_trials(sources: Sequence[Runs], table: pd.DataFrame) -> tuple[PlanEntry, ...]:
     """The planned trials that none of the sweeps has, each once."""
     started = set(table["trial_id"].dropna())
     planned = {trial["trial_id"]: trial for source in sources for trial in source.missing}
     return tuple(trial for trial_id, trial in planned.items() if trial_id not in started)
 
 
-def _merge_plans(sources: Sequence[Runs]) -> dict[str, Any] | None:
-    """The plan of pooled sweeps. It lists no trials, and has only what the files of other tools declare."""
+def _merge_import_metadata(sources: Sequence[Runs]) -> ImportMetadata | None:
     if all(source.are_trials for source in sources):
         return None
     seedless = sorted(run_id for source in sources for run_id in source.seedless_ids)
-    return {IMPORTED: merge_declarations([source.declared for source in sources]) | {"without_seed": seedless}}
+    return merge_declarations([source.declared for source in sources]) | {"without_seed": seedless}
 
 
 def _drop_base_seed_axis(source: Runs) -> Runs:

@@ -11,6 +11,7 @@ from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.core.errors import ConfigError
 from minrl.core.values import format_scalar
+from minrl.records.plan import EMPTY_PLAN
 
 TUNING_KEY = "evaluation.tuning"
 TUNED_SUFFIX = "_tuned"  # `minrl tune` appends it to the name of a sweep
@@ -54,7 +55,7 @@ def list_tuned_variants(runs: Runs) -> dict[str, tuple[str, ...]]:
     grid = _get_tuning_grid(runs)
     if not grid:
         return {}
-    recorded = (runs.plan or {})["tuned"].get("variants")
+    recorded = (runs.plan or EMPTY_PLAN)["tuned"].get("variants")
     if recorded is None:
         return dict.fromkeys(runs.variants, tuple(grid))
     by_variant = {
@@ -82,7 +83,7 @@ def describe_tuned_settings(runs: Runs) -> str | None:
 
 def _list_untuned_variants(runs: Runs) -> list[str]:
     """The variants that were added or edited after the tuning."""
-    recorded = (runs.plan or {})["tuned"].get("variants")
+    recorded = (runs.plan or EMPTY_PLAN)["tuned"].get("variants")
     return [] if recorded is None else [variant for variant in runs.variants if variant not in recorded]
 
 
@@ -100,5 +101,5 @@ def _format_chosen_values(table: pd.DataFrame, key: str) -> str:
 
 def _get_tuning_grid(runs: Runs) -> Mapping[str, Sequence[object]]:
     """The values that `minrl tune` tried, by setting."""
-    by_setting: Mapping[str, Sequence[object]] = (runs.plan or {}).get("tuned", {}).get("over", {})
+    by_setting: Mapping[str, Sequence[object]] = (runs.plan or EMPTY_PLAN).get("tuned", {}).get("over", {})
     return by_setting

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.runs import IMPORTED, Runs
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.columns import read_columns
 from minrl.analysis.runs.contents import PROGRAM_KEY
 from minrl.analysis.runs.default_rewards import REWARD_COLUMN, list_default_rewards
@@ -43,8 +43,9 @@ from minrl.core import keys
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json
 from minrl.records.environment import TrialEnvironment
+from minrl.records.imported import ImportMetadata
 from minrl.records.looks import list_trial_ids
-from minrl.records.plan import list_submission_files
+from minrl.records.plan import EMPTY_PLAN, Plan, list_submission_files
 from minrl.records.upgrade import (
     REEVALUATED,
     REPLACED_PREFIX,
@@ -63,16 +64,17 @@ class StoredSweep(NamedTuple):
     table: pd.DataFrame
     history: MetricHistory
     axes: tuple[str, ...]
-    plan: Mapping[str, Any] | None = None
+    plan: Plan | None = None
     folder: Path | None = None
+    imported: ImportMetadata | None = None
 
 
 def upgrade_runs(stored: StoredSweep) -> StoredSweep:
     """The sweep as today's release would have stored it."""
     table = stored.table.assign(point=format_grid_cells(stored.table, stored.axes))
-    if IMPORTED not in (stored.plan or {}):
+    if stored.imported is None:
         table = _upgrade_setting_columns(table)
-    plan = stored.plan and _complete_draft(stored.plan)
+    plan = stored.plan
     if plan is not None and stored.folder is not None:
         plan = _add_unrecorded_looks(plan, stored.folder, table)
     table, history = _restore_planned_evaluations(table, _rename_metrics(stored.history))
@@ -159,16 +161,7 @@ def _list_reevaluation_settings(text: str) -> tuple[str, ...]:
         return (f"unknown={text}",)
 
 
-def _complete_draft(plan: Mapping[str, Any]) -> Mapping[str, Any]:
-    """The open questions of an imported study once had only their text and their variants."""
-    imported = plan.get(IMPORTED) or {}
-    if "draft" not in imported:
-        return plan
-    doubts = [{"axis": "", "is_of_headline": False, "ambiguous": [], **doubt} for doubt in imported["draft"]["doubts"]]
-    return {**plan, IMPORTED: {**imported, "draft": {**imported["draft"], "doubts": doubts}}}
-
-
-def _add_unrecorded_looks(plan: Mapping[str, Any], sweep_dir: Path, table: pd.DataFrame) -> Mapping[str, Any]:
+def _add_unrecorded_looks(plan: Plan, sweep_dir: Path, table: pd.DataFrame) -> Plan:
     """Submissions up to 0.8 have not recorded their looks. Each has the trials that began before the next added any."""
     submitted = []
     for file in list_submission_files(sweep_dir):
@@ -185,8 +178,8 @@ def _add_unrecorded_looks(plan: Mapping[str, Any], sweep_dir: Path, table: pd.Da
 
 
 @lru_cache(maxsize=64)  # a submission never changes, and a dashboard reads its sweep every second
-def _read_submitted_plan(file: Path) -> Mapping[str, Any]:
-    plan: Mapping[str, Any] = read_checksummed_json(file).get("plan", {})
+def _read_submitted_plan(file: Path) -> Plan:
+    plan: Plan = read_checksummed_json(file).get("plan", EMPTY_PLAN)
     return plan
 
 

@@ -228,7 +228,8 @@ class DashboardSession:
             *self._imported_runs,
         )
         fingerprint = [
-            (len(runs.metrics), tuple(runs.runs["run_id"]), tuple(runs.runs["state"]), runs.plan) for runs in sources
+            (len(runs.metrics), tuple(runs.runs["run_id"]), tuple(runs.runs["state"]), runs.plan, runs.imported)
+            for runs in sources
         ]
         has_runner = not self.sent and any(
             is_sweep_running(SharedFolder(self.runs_dir / name)) for name in self.live_sweep_names

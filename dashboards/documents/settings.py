@@ -1,14 +1,16 @@
 """The settings in which variants differ, with the code and machines that were used."""
 
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any
+from collections.abc import Iterable, Iterator
+from typing import Any, Final
 
 import yaml
 
 from minrl.dashboards.documents.session import DashboardSession
+from minrl.records.environment import TrialEnvironment
+from minrl.records.plan import Plan
 
 # The keys of a sweep file that determine its trials.
-SWEEP_FILE_KEYS = ("name", "scale", "overrides", "variants", "axes", "seeds")
+SWEEP_FILE_KEYS: Final = ("name", "scale", "overrides", "variants", "axes", "seeds")
 
 
 def settings(session: DashboardSession) -> dict[str, Any]:
@@ -45,7 +47,7 @@ def settings(session: DashboardSession) -> dict[str, Any]:
     }
 
 
-def list_package_versions(environments: Iterable[Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
+def list_package_versions(environments: Iterable[TrialEnvironment]) -> Iterator[dict[str, Any]]:
     """Python and packages with the versions of all runs. Those with different versions come first."""
     run_versions = [
         {"Python": str(environment.get("python", "?")), **environment.get("versions", {})}
@@ -59,6 +61,6 @@ def list_package_versions(environments: Iterable[Mapping[str, Any]]) -> Iterator
         yield {"name": name, "versions": versions}
 
 
-def _plan_to_sweep_yaml(plan: Mapping[str, Any]) -> str:
+def _plan_to_sweep_yaml(plan: Plan) -> str:
     content = {key: plan[key] for key in SWEEP_FILE_KEYS if plan.get(key)}
     return str(yaml.safe_dump(content, sort_keys=False, default_flow_style=None, width=100))

@@ -21,6 +21,7 @@ from minrl.core import keys
 from minrl.core.commands import format_cli_command
 from minrl.core.values import join_truncated, pluralize
 from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
+from minrl.records.plan import EMPTY_PLAN
 from minrl.sweeps.file.spec import list_built_in_sweeps
 from minrl.sweeps.progress.conclusion import suggest_add_seeds_command
 from minrl.sweeps.progress.logged_warnings import find_run_warnings
@@ -137,7 +138,7 @@ def _tabulate_sets(snapshot: RunsSnapshot) -> dict[str, Any]:
 
 def _list_warnings(snapshot: RunsSnapshot) -> Iterator[str]:
     runs = snapshot.runs
-    planned = [str(trial["variant"]) for trial in (runs.plan or {}).get("trials", ())]
+    planned = [str(trial["variant"]) for trial in (runs.plan or EMPTY_PLAN).get("trials", ())]
     usual_baseline = DEFAULT_BASELINE if DEFAULT_BASELINE in planned else next(iter(planned), None)
     if usual_baseline is not None and usual_baseline not in set(runs.runs["variant"]) and not runs.baseline:
         yield f"The baseline {usual_baseline} has no run yet. Until it has one, {snapshot.baseline} stands in for it."
@@ -187,9 +188,9 @@ def _find_sweep_file(snapshot: RunsSnapshot, session: DashboardSession) -> str |
         or not snapshot.sources[0].are_trials
     ):
         return None
-    if "confirms" in (snapshot.sources[0].plan or {}):  # its file is that of the first sweep
+    if "confirms" in (snapshot.sources[0].plan or EMPTY_PLAN):  # its file is that of the first sweep
         return None
-    recorded_file = str((snapshot.sources[0].plan or {}).get("file", ""))
+    recorded_file = str((snapshot.sources[0].plan or EMPTY_PLAN).get("file", ""))
     if recorded_file in list_built_in_sweeps():
         return recorded_file
     return next((name for name in (session.given[0], recorded_file) if name and Path(name).is_file()), None)

@@ -42,7 +42,7 @@ def _print_reading(reading: ImportResult, notes: NoteLogger) -> None:
     if reading.doubts:
         notes.add_draft([reading.study.runs()])
     notes.add_paragraph(reading.lines)
-    for line in (*reading.warnings, *reading.study.plan["imported"]["warnings"]):
+    for line in (*reading.warnings, *reading.study.metadata["warnings"]):
         notes.warn(line)
     console = open_console()
     console.print(build_last_step_table(reading.study.cells))

@@ -326,7 +326,7 @@ class Study(StudyRuns):
         """
         check_archive_path(target := parse_user_path(os.fspath(path), "path"), force)
         patterns = None if keys is None else as_string_list(keys)
-        return write_archive(target, self._sources, patterns, samples, force, logs, code)
+        return dict(write_archive(target, self._sources, patterns, samples, force, logs, code))
 
 
 def check_archive_path(path: Path, force: bool) -> None:

@@ -1,8 +1,7 @@
 """Records which trials had finished whenever trials were added to a sweep. Verdicts count these earlier looks."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from itertools import chain
-from typing import Any
 
 from minrl.records.plan import EMPTY_PLAN, Plan
 
@@ -20,5 +19,5 @@ def list_earlier_looks(previous: Plan | None, plan: Plan, finished: Collection[s
     return looks
 
 
-def list_trial_ids(plan: Mapping[str, Any]) -> set[str]:
+def list_trial_ids(plan: Plan) -> set[str]:
     return {trial["trial_id"] for trial in plan.get("trials", ())}

@@ -1,14 +1,12 @@
 """A trial's files and a sweep's plan as they leave the runs folder: with their secrets masked."""
 
 import json
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import cast
 
 import yaml
 
 from minrl.core.files import CHECKSUM_KEY
-from minrl.core.keys import EVALUATIONS
 from minrl.core.masking import find_secrets, mask_digest, mask_secrets
 from minrl.records.directory import (
     PROGRAM_KEY,
@@ -16,6 +14,8 @@ from minrl.records.directory import (
     TrialRecord,
     parse_config_yaml,
 )
+from minrl.records.environment import TrialEnvironment
+from minrl.records.plan import Plan
 
 _SETTING_KEYS = (PROGRAM_KEY, "changes", "given")  # the entries of environment.json that can have secrets
 
@@ -41,30 +41,31 @@ def mask_file_content(record: TrialRecord, content: bytes, is_python: bool = Fal
     return mask_secrets(text, known=record.read_secrets(), only_quoted=is_python).encode(errors="surrogateescape")
 
 
-def mask_environment(environment: Mapping[str, Any]) -> dict[str, Any]:
+def mask_environment(environment: TrialEnvironment) -> TrialEnvironment:
     """It has no checksums, because guesses of a secret could be tried on them."""
-    return {
+    masked = {
         key: mask_secrets(value) if key in _SETTING_KEYS else value
         for key, value in environment.items()
         if key not in (CHECKSUM_KEY, "config_crc32")
     }
+    return cast(TrialEnvironment, masked)
 
 
-def mask_plan(plan: Mapping[str, Any]) -> dict[str, Any]:
+def mask_plan(plan: Plan) -> Plan:
     """The plan without secrets, and without hashes and names that were made from them."""
-    public = {key: value for key, value in plan.items() if key not in (CHECKSUM_KEY, "private_key")}
+    public = cast(Plan, {key: value for key, value in plan.items() if key not in (CHECKSUM_KEY, "private_key")})
     masked = mask_secrets(public)
     if masked == public:
         return masked
     folders = {}
     for entry, original in zip(masked.get("trials", ()), plan.get("trials", ()), strict=True):
         entry.pop("evaluate", None)  # only the trial's folder is compared with this hash
-        for name, digest in entry.get(EVALUATIONS, {}).items():
-            entry[EVALUATIONS][name] = mask_digest(digest, plan[EVALUATIONS][name]["settings"])
+        for name, digest in entry.get("evaluations", {}).items():
+            entry["evaluations"][name] = mask_digest(digest, plan["evaluations"][name]["settings"])
         if entry.get("axes") != original.get("axes") and "directory" in entry:
             identity = TrialIdentity("", entry["variant"], entry["seed"], entry["trial_id"], entry["axes"])
             entry["directory"] = folders[original["directory"]] = identity.folder
-    for evaluation in masked.get(EVALUATIONS, {}).values():
+    for evaluation in masked.get("evaluations", {}).values():
         evaluation.pop("masked_fingerprint", None)  # the trials' entries have it
     if inputs := masked.get("settings", {}).get("inputs"):
         masked["settings"]["inputs"] = {folders.get(name, name): hashes for name, hashes in inputs.items()}

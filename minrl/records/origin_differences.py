@@ -6,11 +6,11 @@ or import, and decides what is trained again. The origin covers all that a trial
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from minrl.core.file_versions import remove_version_detail
 from minrl.records.origin import ABSENT, UNKNOWN_VERSION, History, Origin
-from minrl.records.plan import StoredAcceptedEdit, StoredOpenEdit, StoredStaleCache
+from minrl.records.plan import EMPTY_PLAN, Plan, StoredAcceptedEdit, StoredOpenEdit, StoredStaleCache
 
 GPU_TYPE = "the type of GPU"  # a name in `Origin.setup`
 
@@ -82,8 +82,8 @@ class OriginDifferences(NamedTuple):
     accepted: list[str]
 
 
-def read_open_edits(plan: Mapping[str, Any] | None) -> list[OpenEdit]:
-    entries = (plan or {}).get("open_edits", ())
+def read_open_edits(plan: Plan | None) -> list[OpenEdit]:
+    entries = (plan or EMPTY_PLAN).get("open_edits", ())
     return [OpenEdit(entry["name"], entry["version"], tuple(entry["trials"])) for entry in entries]
 
 
@@ -98,8 +98,8 @@ def list_outdated_files(trials: Collection[TrialOrigin], edits: Iterable[OpenEdi
     return sorted(outdated)
 
 
-def read_stale_caches(plan: Mapping[str, Any] | None) -> list[StaleCache]:
-    return [StaleCache(**entry) for entry in (plan or {}).get("stale_caches", ())]
+def read_stale_caches(plan: Plan | None) -> list[StaleCache]:
+    return [StaleCache(**entry) for entry in (plan or EMPTY_PLAN).get("stale_caches", ())]
 
 
 def select_used_caches(
@@ -121,8 +121,8 @@ def select_used_caches(
     ]
 
 
-def read_accepted_edits(plan: Mapping[str, Any] | None) -> list[AcceptedEdit]:
-    entries = (plan or {}).get("accepted_edits", ())
+def read_accepted_edits(plan: Plan | None) -> list[AcceptedEdit]:
+    entries = (plan or EMPTY_PLAN).get("accepted_edits", ())
     return [
         AcceptedEdit(entry["name"], tuple(entry["versions"]), tuple(entry["trials"]), tuple(entry.get("kept", ())))
         for entry in entries

@@ -8,7 +8,6 @@ To add a field, add it to `Plan` as `NotRequired`, say what its absence means, a
 
 import hashlib
 import os
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final, NotRequired, TypedDict, cast
 
@@ -223,10 +222,10 @@ def list_sweep_folders(runs_dir: Path) -> list[Path]:
     return sorted(folder for folder in runs_dir.glob("*/") if find_plan_file(folder) is not None)
 
 
-def get_sweep_id(plan: Mapping[str, Any]) -> str:
+def get_sweep_id(plan: Plan) -> str:
     """The sweep's lasting id. The plan of an earlier release has none, so it is derived from its name and time."""
     if plan.get("id"):
-        return str(plan["id"])
+        return plan["id"]
     return hashlib.sha256(f"{plan.get('name')} {plan.get('submitted_at')}".encode()).hexdigest()[:32]
 
 

@@ -27,13 +27,13 @@ def build_plan_settings(trials: Sequence[PlannedTrial]) -> PlanSettings:
     return {"common": common, "points": cells, "inputs": inputs}
 
 
-def read_cell_settings(plan: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+def read_cell_settings(plan: Plan) -> dict[str, dict[str, Any]]:
     """The settings of each grid cell's first trial, as they were stored. Empty for a plan without settings."""
     settings = plan.get("settings", {})
     return {cell: {**settings["common"], **sections} for cell, sections in settings.get("points", {}).items()}
 
 
-def read_planned_configs(plan: Mapping[str, Any]) -> dict[str, TrialConfig]:
+def read_planned_configs(plan: Plan) -> dict[str, TrialConfig]:
     """The configuration of each trial by the name of its folder, with the seeds of its variant's first trial."""
     cells = {cell: config_from_dict(content) for cell, content in read_cell_settings(plan).items()}
     entries = plan["trials"] if cells else ()
@@ -50,7 +50,7 @@ def with_seeds(config: TrialConfig, seed: int, base_seed: int) -> TrialConfig:
     return replace(config, seed=seed, model=replace(config.model, base_seed=base_seed))
 
 
-def read_planned_inputs(plan: Mapping[str, Any], directory: str, submission: SubmissionRecord | None) -> dict[str, str]:
+def read_planned_inputs(plan: Plan, directory: str, submission: SubmissionRecord | None) -> dict[str, str]:
     """The hashes of the inputs with which the plan has kept or added this trial.
 
     Without them, `submission` still has those of the data, and of the files that a command names.

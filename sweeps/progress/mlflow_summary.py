@@ -9,12 +9,12 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from minrl.core import keys
 from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.records.directory import TrialIdentity
-from minrl.records.plan import Plan
+from minrl.records.plan import EMPTY_PLAN, Plan
 from minrl.records.tracking.annotations import compute_checksum, escape_markup, format_code_block
 from minrl.records.tracking.parent import SweepRunSummary
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
@@ -55,12 +55,10 @@ def summarize_archived_sweep(runs: Runs) -> SweepRunSummary:
     )
 
     rows, result = build_archive_trial_rows(runs), describe_runs(runs)
-    return _summarize(rows, runs.plan or {}, result, describe_grid_cells(rows, result, runs))
+    return _summarize(rows, runs.plan or EMPTY_PLAN, result, describe_grid_cells(rows, result, runs))
 
 
-def _summarize(
-    rows: Sequence[TrialRow], plan: Mapping[str, Any], result: Brief | None, means: Brief
-) -> SweepRunSummary:
+def _summarize(rows: Sequence[TrialRow], plan: Plan, result: Brief | None, means: Brief) -> SweepRunSummary:
     caveats = [caveat for caveat in (result or means).caveats if result is None or caveat not in result.parts]
     parts = [
         *(_lay_out_differences(result) if result is not None else ()),
@@ -115,7 +113,7 @@ def _describe_failure(row: TrialRow) -> str:
     return escape_markup(f"{row.label}, seed {row.seed} has failed: {(row.reason or 'see its log')[:300]}")
 
 
-def _find_differing_settings(rows: Sequence[TrialRow], plan: Mapping[str, Any]) -> Mapping[str, Mapping[str, str]]:
+def _find_differing_settings(rows: Sequence[TrialRow], plan: Plan) -> Mapping[str, Mapping[str, str]]:
     configs = read_planned_configs(plan)
     identities = {row.path.name: TrialIdentity("", row.variant, row.seed, row.trial_id, row.axes) for row in rows}
     return find_differing_settings([PlannedTrial(identity, configs[name], "") for name, identity in identities.items()])

@@ -6,12 +6,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from minrl.core.values import pluralize
 from minrl.records.origin import read_origin
 from minrl.records.origin_differences import read_accepted_edits
-from minrl.records.plan import read_plan
+from minrl.records.plan import Plan, read_plan
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.edits import EditReview, KeptTrial, ProjectEdits
@@ -224,7 +224,7 @@ def review_edits(sweep: PlannedSweep, trains_here: bool) -> EditReview:
     kept = []
     for trial, row in zip(sweep.trials, sweep.rows, strict=True):
         origin = None
-        other_plan: Mapping[str, Any] | None = None
+        other_plan: Plan | None = None
         if row.state is not TrialState.planned:
             keeps_steps = row.is_trained or row.state is TrialState.running or row.read_resume_step()
             origin = read_origin(row.path) if keeps_steps else None

@@ -7,7 +7,7 @@ import shlex
 import sys
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path, PurePosixPath
-from typing import Any
+from typing import Any, Final
 
 import typer
 
@@ -19,6 +19,7 @@ from minrl.core.masking import MASK
 from minrl.core.outputs import write_new_folder
 from minrl.core.terminal import escape_unprintable, open_console
 from minrl.core.values import join_truncated
+from minrl.records.plan import EMPTY_PLAN, Plan
 from minrl.sweeps.file.search_keys import format_axes_and_search
 from minrl.sweeps.file.spec import SweepSpec, parse_spec
 from minrl.sweeps.file.writing import format_sweep_content
@@ -27,7 +28,7 @@ from minrl.sweeps.planning.plan_settings import read_cell_settings
 from minrl.trainer.custom_code.permission import ALLOW_CODE_OPTION
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX, TOOLS_INPUT
 
-_FILE_KEYS = ("name", "scale", "overrides", "variants", "tuned", "seeds")
+_FILE_KEYS: Final = ("name", "scale", "overrides", "variants", "tuned", "seeds")
 
 
 def write_archive_project(source: str, out: Path | None, allowed: Collection[str] = ()) -> Path:
@@ -41,7 +42,7 @@ def write_archive_project(source: str, out: Path | None, allowed: Collection[str
     assert archive is not None
     runs = _choose_sweep(read_archive(archive, name), source)
     try:
-        content, inputs = _build_sweep_content(runs, source), _list_inputs(runs.plan or {})
+        content, inputs = _build_sweep_content(runs, source), _list_inputs(runs.plan or EMPTY_PLAN)
     except (AttributeError, KeyError, TypeError) as error:
         raise ConfigError(f"{source} is damaged: its plan is incomplete; get the archive again") from error
     spec = parse_spec(content, source)
@@ -81,7 +82,7 @@ def _build_sweep_content(runs: Runs, source: str) -> dict[str, Any]:
     return content
 
 
-def _find_stop_rules(plan: Mapping[str, Any]) -> dict[str, object]:
+def _find_stop_rules(plan: Plan) -> dict[str, object]:
     """The file's key `stop`. A plan has it only in the settings of its trials."""
     rules = [
         {
@@ -93,7 +94,7 @@ def _find_stop_rules(plan: Mapping[str, Any]) -> dict[str, object]:
     return {metric: bound for metric, bound in next(iter(rules), {}).items() if all(metric in each for each in rules)}
 
 
-def _list_inputs(plan: Mapping[str, Any]) -> list[str]:
+def _list_inputs(plan: Plan) -> list[str]:
     """The labels of the code and data that the trials and their evaluations have read."""
     of_trials = plan.get("settings", {}).get("inputs", {}).values()
     of_evaluations = [named.inputs for named in read_planned_evaluations(plan).values()]

@@ -20,6 +20,7 @@ from minrl.core.values import join_truncated, pluralize
 from minrl.records.environment import TrialEnvironment
 from minrl.records.hidden_edits import find_hidden_edits
 from minrl.records.origin import Origin
+from minrl.records.plan import EMPTY_PLAN
 from minrl.records.tracking.sending import MAX_PARAM_LENGTH
 from minrl.records.upgrade import find_outdated_reason
 from minrl.sweeps.planning.edits import has_present_inputs
@@ -115,7 +116,7 @@ def _read_archived_trials(archives: Sequence[str]) -> dict[int, list[ArchivedTri
 
 
 def _iter_trials(runs: Runs) -> Iterator[ArchivedTrial]:
-    plan = {"trials": (), **(runs.plan or {})}
+    plan = EMPTY_PLAN | (runs.plan or EMPTY_PLAN)
     configs = read_planned_configs(plan)
     directories = {entry["trial_id"]: entry.get("directory") for entry in plan["trials"]}
     for row in runs.runs.to_dict("records"):

@@ -23,4 +23,4 @@ def imported(runs: Mapping[str | tuple[str, int], Values], **entries: Any) -> Ru
     unknown = dict.fromkeys(("trial_id", "scale", "finish_reason", "git_commit", "code_hash"), "string")
     table = pd.DataFrame(rows).assign(**dict.fromkeys(unknown)).astype(unknown)
     metrics = pd.DataFrame(points).assign(timestamp=pd.Timestamp(0, unit="ms", tz="UTC"))
-    return Runs("study", table, metrics, (), tuple(dict.fromkeys(table["point"])), {"imported": entries})
+    return Runs("study", table, metrics, (), tuple(dict.fromkeys(table["point"])), imported=entries)

@@ -64,8 +64,8 @@ def noted(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def with_notes(*arguments: Any) -> reading.ImportResult:
         study = read(*arguments).study
-        plan = {"imported": {**study.plan["imported"], "warnings": ["LASTING"]}}
-        return reading.ImportResult(replace(study, plan=plan), ["HOW"], ["PASSING"])
+        metadata = {**study.metadata, "warnings": ["LASTING"]}
+        return reading.ImportResult(replace(study, metadata=metadata), ["HOW"], ["PASSING"])
 
     monkeypatch.setattr("minrl.analysis.imports.read_files.detect_study", with_notes)
 

@@ -34,6 +34,7 @@ from minrl.analysis.measures.variant_names import find_shared_words, strip_share
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import join_truncated
+from minrl.records.imported import ImportMetadata
 
 # Runs with the same number of points count steps in different units if their last steps differ by this factor.
 _UNIT_FACTOR = 8.0
@@ -69,20 +70,26 @@ def assemble_study(
     names, benchmarks = _map_metrics_and_benchmarks(
         cells, joined.measured, map_to_minrl_metric_names(_drop_training_accuracy(logged))
     )
-    plan = {
-        "has_seeds": any(entry.has_seed for entry in runs),
-        "base" if is_untrained else "baseline": base,
-        "benchmarks": benchmarks,
-        "only_benchmark": joined.only_benchmark or None,
-        "minor": _list_minor_metrics(cells, names),
-        "filtered": list_post_filter_results(logged),
-        "averaged": [cell.run_id for cell in cells if cell.run.is_averaged],
-        "guessed_axes": _list_guessed_axes(cells, axes),
-    }
-    plan = {key: value for key, value in plan.items() if value not in (True, None, {}, [])}
-    plan |= evidence | {"warnings": [*study_warnings, *evidence["warnings"], *list_metric_name_warnings(logged)]}
+    metadata = ImportMetadata()
+    if not any(entry.has_seed for entry in runs):
+        metadata["has_seeds"] = False
+    if base is not None:
+        metadata["base" if is_untrained else "baseline"] = base
+    if benchmarks:
+        metadata["benchmarks"] = benchmarks
+    if joined.only_benchmark:
+        metadata["only_benchmark"] = joined.only_benchmark
+    if minor := _list_minor_metrics(cells, names):
+        metadata["minor"] = minor
+    if filtered := list_post_filter_results(logged):
+        metadata["filtered"] = filtered
+    if averaged := [cell.run_id for cell in cells if cell.run.is_averaged]:
+        metadata["averaged"] = averaged
+    if guessed_axes := _list_guessed_axes(cells, axes):
+        metadata["guessed_axes"] = guessed_axes
+    metadata |= evidence | {"warnings": [*study_warnings, *evidence["warnings"], *list_metric_name_warnings(logged)]}
     return (
-        build_imported_study(name, cells, settings, names, plan),
+        build_imported_study(name, cells, settings, names, metadata),
         [*joined.warnings, *import_warnings],
         list(dict.fromkeys(notes)),
     )

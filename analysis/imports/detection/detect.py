@@ -19,7 +19,6 @@ from minrl.analysis.imports.detection.report import (
 from minrl.analysis.imports.detection.sources import FILE_KINDS, SourceContents, read_sources
 from minrl.analysis.imports.detection.tables import ATTEMPT, RUN_PER_COLUMN
 from minrl.analysis.imports.study import ImportResult
-from minrl.analysis.runs import IMPORTED
 from minrl.analysis.runs.read_options import ROW_NUMBER, ReadOptions
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.values import join_truncated
@@ -40,7 +39,7 @@ def detect_study(
     study, warnings, notes = assemble_study(name, joined, options.until, options.axes)
     notes = collect_import_notes(selection, notes)
     if choices := serialize_import_choices(notes, selection):
-        study = replace(study, plan={IMPORTED: {**study.plan[IMPORTED], "choices": choices}})
+        study = replace(study, metadata=study.metadata | {"choices": choices})
     lines = format_detection_report(study, contents, selection, notes, [command, *sources], options)
     doubts = collect_detection_doubts(study, contents, selection, options)
     if options.variant is None and len(selection.used[0].variants) == 1:

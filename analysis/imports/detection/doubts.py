@@ -21,7 +21,6 @@ from minrl.analysis.measures.name_words import (
     is_method_name,
     is_result_metric,
 )
-from minrl.analysis.runs import IMPORTED
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core.values import join_truncated
 
@@ -44,7 +43,7 @@ def collect_detection_doubts(
         doubts += _check_resumed_logs(study)
     if not options.metrics:
         doubts += _check_main_metric(study, main)
-    for axis in study.plan[IMPORTED].get("guessed_axes", ()):
+    for axis in study.metadata.get("guessed_axes", ()):
         question = f"each run has results for several values of {axis}. Does one count (--at), or their mean (--axis)?"
         doubts.append(ImportDoubt(question, axis=axis))
     return list(dict.fromkeys(doubts))
@@ -161,7 +160,7 @@ def _check_main_metric(study: ImportedStudy, main: FileFamily) -> Iterator[Impor
     if len(variants_by_key) < 2:
         return
     keys = list_main_metric_keys(study)
-    has_benchmarks = "benchmarks" in study.plan[IMPORTED]
+    has_benchmarks = "benchmarks" in study.metadata
     if not has_benchmarks and not any(is_result_metric(study.names.get(key, key)) for key in keys):
         question = f"none of {join_truncated(list(variants_by_key), 4)} is known as an accuracy or a reward."
         yield ImportDoubt(f"{question} Which --metric is the result?", is_of_headline=True)

@@ -21,7 +21,6 @@ from minrl.analysis.imports.study_file.rows import VALUE_COLUMN
 from minrl.analysis.imports.study_file.templates import NAME_WILDCARDS, PATH_WILDCARDS, compile_template
 from minrl.analysis.measures.headlines import prefer_held_out
 from minrl.analysis.measures.name_words import TRAINING_WORDS, WORD_END, WORD_START, get_metric_priority
-from minrl.analysis.runs import IMPORTED
 from minrl.core import keys
 from minrl.core.tables.text_files import read_text
 
@@ -51,7 +50,7 @@ def propose_study_file(detected: ImportResult, folder: Path) -> StudyFileDict:
         content["metrics"]["*"] = "*"
     elif "sources" not in content and not pieces[0].benchmark:
         content |= _propose_benchmark_columns(detected, part, pieces)
-    base = detected.study.plan[IMPORTED].get("base")
+    base = detected.study.metadata.get("base")
     return content | ({"untrained": base} if any(piece.variant == base for piece in pieces) else {})
 
 
@@ -96,7 +95,7 @@ def _propose_run_keys(
 
 def _propose_benchmark_columns(detected: ImportResult, part: FilePart, pieces: Sequence[RunPiece]) -> StudyFileDict:
     """A source for each benchmark, if each has a column of its own."""
-    benchmarks = detected.study.plan[IMPORTED].get("benchmarks", {})
+    benchmarks = detected.study.metadata.get("benchmarks", {})
     sources = [
         {"set": {"benchmark": benchmark}, "metrics": {"score": _propose_metric_source(part, pieces, column, {})}}
         for benchmark, column in zip(benchmarks, list_main_metric_keys(detected.study), strict=False)
@@ -106,7 +105,7 @@ def _propose_benchmark_columns(detected: ImportResult, part: FilePart, pieces: S
 
 def list_proposed_metrics(detected: ImportResult) -> list[str]:
     """The metric that a proposal describes, or that of each benchmark."""
-    has_benchmarks = "benchmarks" in detected.study.plan[IMPORTED]
+    has_benchmarks = "benchmarks" in detected.study.metadata
     return list_main_metric_keys(detected.study) if has_benchmarks else [_locate_main_metric(detected)[2]]
 
 

@@ -73,8 +73,8 @@ def serialize_import_choices(notes: Sequence[ImportNote], selection: FamilySelec
 
 def _describe_main_metric(study: ImportedStudy) -> str:
     """Names the main result, by the names that its metrics have in the files."""
-    plan = study.plan["imported"]
-    base = f"; untrained model: {plan['base']}" if "base" in plan else ""
+    metadata = study.metadata
+    base = f"; untrained model: {metadata['base']}" if "base" in metadata else ""
     copied = {
         f"{metric} in {key.removeprefix('accuracy.')}": None
         for cell in study.cells
@@ -82,11 +82,13 @@ def _describe_main_metric(study: ImportedStudy) -> str:
         if key.startswith("accuracy.")
     }
     origin = f"; accuracy is {join_truncated(list(copied), 8)}" if copied else ""
-    if "benchmarks" in plan:
+    if "benchmarks" in metadata:
         logged_names = {minrl_name: name for name, minrl_name in study.names.items()}
-        first = next(iter(plan["benchmarks"].values()))
-        example = "" if (name := logged_names.get(first, first)) in plan["benchmarks"] else f" (metrics such as {name})"
-        return f"headline: the mean over {join_truncated(list(plan['benchmarks']), 8)}{example}{origin}{base}"
+        first = next(iter(metadata["benchmarks"].values()))
+        example = (
+            "" if (name := logged_names.get(first, first)) in metadata["benchmarks"] else f" (metrics such as {name})"
+        )
+        return f"headline: the mean over {join_truncated(list(metadata['benchmarks']), 8)}{example}{origin}{base}"
     main_keys = list_main_metric_keys(study)
     if not any(key.endswith("accuracy") for key in main_keys):
         origin = ""
@@ -95,7 +97,7 @@ def _describe_main_metric(study: ImportedStudy) -> str:
 
 def list_main_metric_keys(study: ImportedStudy) -> list[str]:
     """The metrics of the main result, by the names in the files. Only the last values are needed to choose them."""
-    if parts := study.plan["imported"].get("benchmarks"):
+    if parts := study.metadata.get("benchmarks"):
         logged_names = {minrl_name: name for name, minrl_name in study.names.items()}
         return [logged_names.get(key, key) for key in parts.values()]
     last_values = [

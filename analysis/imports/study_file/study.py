@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Any
 
 from minrl.analysis.imports import FileProgress, LoggedRun
 from minrl.analysis.imports.endings import is_end_state_setting
@@ -31,6 +30,7 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated, pluralize
+from minrl.records.imported import ImportMetadata, StatedMetric
 
 _MAX_LISTED = 12
 
@@ -46,7 +46,7 @@ def read_described_study(
     untrained = description.untrained and sanitize_label(description.untrained)
     is_exact = sum(entry.variant == untrained for entry in runs) == 1
     cells = finalize_runs(runs, untrained if is_exact else None, notes, study_warnings)
-    plan, settings, warnings = run_import_checks(cells, is_cut=description.until is not None, is_described=True)
+    metadata, settings, warnings = run_import_checks(cells, is_cut=description.until is not None, is_described=True)
     wildcard_runs = [
         replace(
             cell.run, metrics={key: series for key, series in cell.run.metrics.items() if key in loaded.by_wildcard}
@@ -54,17 +54,17 @@ def read_described_study(
         for cell in cells
     ]
     names = _map_to_minrl_names(loaded, logged, wildcard_runs)
-    plan |= {
+    metadata |= {
         **_build_metric_metadata(description, loaded, {key: names.get(text, text) for key, text in logged.items()}),
         "study_files": list(description.contents),
         "has_seeds": any(cell.has_seed for cell in cells),
-        "base": untrained,
-        "baseline": description.baseline and sanitize_label(description.baseline),
-        "warnings": [*study_warnings, *plan["warnings"], *list_metric_name_warnings(wildcard_runs)],
+        "warnings": [*study_warnings, *metadata["warnings"], *list_metric_name_warnings(wildcard_runs)],
     }
-    study = build_imported_study(
-        name, cells, settings, names, {key: value for key, value in plan.items() if value is not None}
-    )
+    if untrained is not None:
+        metadata["base"] = untrained
+    if description.baseline is not None:
+        metadata["baseline"] = description.baseline and sanitize_label(description.baseline)
+    study = build_imported_study(name, cells, settings, names, metadata)
     details = [*_describe_import(study, description, loaded), *(note.text for note in notes)]
     return ImportResult(study, format_import_summary(study, details), warnings)
 
@@ -191,7 +191,7 @@ def _build_joined_runs(loaded: LoadedStudyData, logged: Mapping[MetricKey, str])
 
 def _build_metric_metadata(
     description: StudyDescription, loaded: LoadedStudyData, names: Mapping[MetricKey, str]
-) -> dict[str, Any]:
+) -> ImportMetadata:
     """The main metric or its benchmarks, and the unit and direction of each metric."""
     first = next(iter(loaded.metrics))
     main = {key.part: name for key, name in names.items() if key.name == first and not key.split}
@@ -201,7 +201,7 @@ def _build_metric_metadata(
             "without: name another one first, or rename it in one of the sources"
         )
 
-    def get_unit_and_direction(metric: StudyFileMetric) -> dict[str, Any]:
+    def get_unit_and_direction(metric: StudyFileMetric) -> StatedMetric:
         return {
             "unit": OF_SHARES if metric.unit in (UNIT_SHARE, UNIT_PERCENT) else metric.unit,
             "better": metric.better,
@@ -210,7 +210,7 @@ def _build_metric_metadata(
     by_name = {name: get_unit_and_direction(loaded.metrics[key.name]) for key, name in names.items()}
     if len(main) > 1:
         by_name[BENCHMARK_MEAN] = get_unit_and_direction(loaded.metrics[first])
-    main_entry: dict[str, Any] = (
+    main_entry: ImportMetadata = (
         {"benchmarks": {escape_unprintable(part): name for part, name in main.items()}}
         if len(main) > 1
         else {"main": min(main.values())}
@@ -221,15 +221,15 @@ def _build_metric_metadata(
 
 
 def _describe_import(study: ImportedStudy, description: StudyDescription, loaded: LoadedStudyData) -> Iterator[str]:
-    plan = study.plan["imported"]
+    metadata = study.metadata
     first = next(iter(loaded.metrics.values()))
     counts = loaded.ledger
     origin = first.formula.removeprefix("{").removesuffix("}") if first.formula.count("{") == 1 else first.formula
     headline = f"headline: {first.name}"
     if origin != first.name:
         headline += f" (from {origin})"
-    if "benchmarks" in plan:
-        headline += f", the mean over {join_truncated(list(plan['benchmarks']), 8)}"
+    if "benchmarks" in metadata:
+        headline += f", the mean over {join_truncated(list(metadata['benchmarks']), 8)}"
     yield headline
     excluded = "".join(f"; {count:,} excluded by {key}" for key, count in counts.excluded.items())
     files = pluralize(len(counts.read), "file")

@@ -69,7 +69,7 @@ def read_spec_from_archive(archive: str, runs_dir: Path) -> SweepSpec:
     required_keys = ("scale", "overrides", "variants", "seeds")
     if not runs.has_standard_settings or runs.plan is None or not runs.plan.keys() >= {*required_keys, "axes"}:
         raise ConfigError(f"{archive} does not record how to train its runs: give the sweep file")
-    content = {key: runs.plan[key] for key in (*required_keys, "tuned") if runs.plan.get(key)}
+    content = {key: runs.plan.get(key) for key in (*required_keys, "tuned") if runs.plan.get(key)}
     content |= format_axes_and_search(runs.plan)
     content[keys.EVALUATIONS] = {
         name: list(named.settings) for name, named in read_planned_evaluations(runs.plan).items()

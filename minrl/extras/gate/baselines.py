@@ -49,7 +49,7 @@ from minrl.core.outputs import write_output
 from minrl.core.values import join_truncated, pluralize
 from minrl.extras.gate.requirements import compute_margin_power, find_other_benchmarks
 
-_STUDY_FILE_KEYS = ("study_files", "main", "stated")  # what a study file adds to the plan
+_STUDY_FILE_KEYS = ("study_files", "main", "stated")  # what a study file adds to the metadata
 _CHECKED_METRICS = (
     keys.final_key(keys.VAL_ALL, keys.PROBLEMS),  # this and the next decide which final score is compared
     keys.AVERAGE_POWER,

@@ -151,7 +151,7 @@ def evaluate_requirements(
     comparisons = comparisons.with_options(trusts_names=False)
     results = []
     sources = [source for source in comparisons.sources if of in set(source.runs["variant"])]
-    is_counted = runs is not None or all("trials" in (source.plan or {}) for source in sources)
+    is_counted = runs is not None or all(source.plan is not None and "trials" in source.plan for source in sources)
     for requirement in requirements:
         difference = comparisons.try_compare(of, against, requirement.metric)
         new_runs = _list_new_runs(difference)

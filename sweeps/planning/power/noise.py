@@ -8,7 +8,6 @@ import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from minrl.analysis.claims.claims_file import PILOT_SUFFIX
 from minrl.analysis.compare.comparisons import Comparisons
@@ -23,7 +22,7 @@ from minrl.config import TrialConfig
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError, MachineError
-from minrl.records.plan import EMPTY_PLAN, list_sweep_folders
+from minrl.records.plan import EMPTY_PLAN, Plan, list_sweep_folders
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.estimate.needs import count_expected_heldout
 from minrl.sweeps.planning.plan_settings import read_planned_trainer
@@ -152,11 +151,11 @@ def find_similar_runs(spec: SweepSpec, runs_dir: Path, uri: str | None = None) -
         except (ConfigError, MachineError) as error:  # no metric yet, or what `minrl compare` reports
             log.debug("sweep %s shows no noise: %s", folder.name, error)
     built_in = load_built_in_runs(spec.name)
-    if built_in is not None and has_same_settings(spec, built_in.plan or {}):
+    if built_in is not None and has_same_settings(spec, built_in.plan or EMPTY_PLAN):
         yield built_in.select(set(built_in.variants) & set(spec.variants))
 
 
-def has_same_settings(spec: SweepSpec, plan: Mapping[str, Any]) -> bool:
+def has_same_settings(spec: SweepSpec, plan: Plan) -> bool:
     """Whether the sweep with this plan has the scale and the common settings of `spec`, and one of its variants."""
     has_variant = bool(set(plan.get("variants", ())) & set(spec.variants))
     ours, theirs = (

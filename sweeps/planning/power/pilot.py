@@ -17,6 +17,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.methods import find_methods
 from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core import keys
+from minrl.records.plan import EMPTY_PLAN
 from minrl.sweeps.file.spec import MAX_LABEL_LENGTH, SweepSpec
 from minrl.sweeps.planning.power.noise import has_same_settings
 from minrl.sweeps.planning.power.statements import CONTROL, assume_paper_effects, load_paper_statements
@@ -62,7 +63,7 @@ def plan_pilot(spec: SweepSpec) -> SweepSpec | None:
 
 def explain_unusable_pilot(spec: SweepSpec, runs: Runs) -> str:
     """Why these runs of a pilot allow no advice on the sweep; "" if they do."""
-    plan = runs.plan or {}
+    plan = runs.plan or EMPTY_PLAN
     ended = runs.runs["variant"][runs.runs["state"].isin(keys.ENDED)].tolist()
     labels = list(map(find_methods(runs, PILOT_VARIANTS).get_label, PILOT_VARIANTS))
     if lacking := [label for label in labels if ended.count(label) < MIN_UNITS]:

@@ -18,6 +18,7 @@ from minrl.analysis.statistics.power import TARGET_POWER, min_detectable_differe
 from minrl.core import keys
 from minrl.core.text_table import align_columns
 from minrl.core.values import pluralize
+from minrl.records.plan import EMPTY_PLAN
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.power.noise import (
     SeedNoise,
@@ -97,7 +98,7 @@ def _describe_noise(spec: SweepSpec, noises: Sequence[SeedNoise], source: Runs |
     if source is None:
         return f"{text}. This range is assumed, until finished runs measure it."
     finished = pluralize(int(source.runs["state"].isin(keys.ENDED).sum()), "finished run")
-    settings = "" if has_same_settings(spec, source.plan or {}) else ", which had other settings"
+    settings = "" if has_same_settings(spec, source.plan or EMPTY_PLAN) else ", which had other settings"
     return f"{text}, measured in {finished} of {source.sweep}{settings}."
 
 

@@ -23,7 +23,7 @@ from minrl.analysis.compare.result_table import describe_difference
 from minrl.analysis.figures.caption import build_caption
 from minrl.analysis.figures.findings import describe_baseline_differences
 from minrl.analysis.publication.tables.final import render_final_scores_markdown
-from minrl.analysis.runs import IMPORTED, Runs
+from minrl.analysis.runs import Runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.extras.gate import requirements
@@ -39,7 +39,7 @@ def with_plan(runs: Runs) -> Runs:
 
 
 def as_imported(runs: Runs) -> Runs:
-    return replace(runs, runs=runs.runs.drop(columns="trainer.steps").assign(trial_id=pd.NA), plan={IMPORTED: {}})
+    return replace(runs, runs=runs.runs.drop(columns="trainer.steps").assign(trial_id=pd.NA), plan=None, imported={})
 
 
 def with_final(runs: Runs, shift: dict[str, float]) -> Runs:

@@ -16,7 +16,7 @@ from minrl.analysis.runs.read_options import ReadOptions
 def read(*sources: Path | str, **options) -> tuple[ImportedStudy, list[str]]:
     """The study, and all of its warnings."""
     reading = detect_study([str(source) for source in sources], ReadOptions(**options), "study")
-    return reading.study, [*reading.warnings, *reading.study.plan["imported"]["warnings"]]
+    return reading.study, [*reading.warnings, *reading.study.metadata["warnings"]]
 
 
 def of_runs(runs: list[LoggedRun], **options) -> tuple[ImportedStudy, list[str]]:
@@ -24,7 +24,7 @@ def of_runs(runs: list[LoggedRun], **options) -> tuple[ImportedStudy, list[str]]
     read_options = ReadOptions(**options)
     selection = select_file_families(SourceContents(parts=[build_tracker_part("wandb", runs)]), read_options)
     study, warnings, _ = assemble_study("study", join_run_pieces(selection, read_options.newest), read_options.until)
-    return study, [*warnings, *study.plan["imported"]["warnings"]]
+    return study, [*warnings, *study.metadata["warnings"]]
 
 
 def logged_runs(source: str, **options) -> list[LoggedRun]:

@@ -60,7 +60,7 @@ def test_the_accuracy_accepts_any_form_of_answer(tmp_path, strict, warnings, tas
     metrics = reading.study.runs().metrics
     assert {*metrics["value"][metrics["key"].str.startswith("val/")]} == {0.34, 0.52}
     assert any("accuracy is exact_match.flexible-extract in gsm8k" in line for line in reading.lines)
-    assert sum("ranks the variants" in it for it in reading.study.plan["imported"]["warnings"]) == warnings * len(tasks)
+    assert sum("ranks the variants" in it for it in reading.study.metadata["warnings"]) == warnings * len(tasks)
 
 
 def test_results_after_a_filter_are_no_headline(tmp_path) -> None:

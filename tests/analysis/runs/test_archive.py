@@ -15,10 +15,10 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.load import load_sweep_runs
-from minrl.analysis.runs.manifest import MANIFEST_FILE
 from minrl.analysis.runs.source import open_source, open_sources
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.records.archive import MANIFEST_FILE
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

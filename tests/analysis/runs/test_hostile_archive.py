@@ -16,9 +16,9 @@ import pytest
 import minrl
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.archive_writer import write_archive
-from minrl.analysis.runs.manifest import MANIFEST_FILE
 from minrl.api.opening import BUILT_IN_ARCHIVE
 from minrl.core.errors import ConfigError
+from minrl.records.archive import MANIFEST_FILE
 
 ODD = (None, 1.5, "..", [], {"x": []}, [None], 10**30)
 NAMES = ("..", ".", "../../out", "/tmp/out", "a/b", "a\\b", "C:", "~", "-rf", "", "x" * 300, "a\nb", "\x1b[2J", "a\0")
