@@ -44,8 +44,7 @@ def submit(submission: Submission, runner: Runner) -> int:
 
 def _plan(submission: Submission, runner: Runner) -> PlannedSweep:
     sweep = plan_sweep(submission, missing=[])  # a mistake in the file shows before a long download
-    runner.open_folder()
-    if submission.options.storage is not None:  # it may have seeds that were added elsewhere
+    if runner.fetch_sweep():  # seeds may have been added elsewhere
         sweep = plan_sweep(submission, missing=[])
     return sweep
 
@@ -57,7 +56,7 @@ def _follow(submission: Submission, runner: Runner) -> int:
     """
     record = submission.choices.resumes
     assert record is not None
-    runner.open_folder()
+    runner.fetch_sweep()
     if end_needless_job(runner.shared, runner.console):
         return 0
     sweep = plan_sweep(submission, missing=[])

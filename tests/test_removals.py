@@ -8,7 +8,8 @@ ROOT = Path(__file__).parents[1]
 ALLOWED = {
     "temporary folders": """
         minrl/core/files.py minrl/extras/rehearsal/run.py sweeps/trainers/custom/guard.py
-        sweeps/storage/archives.py sweeps/storage/shared_folder.py sweeps/storage/trial.py sweeps/storage/trial_reuse.py
+        sweeps/storage/archives.py sweeps/storage/shared_folder.py
+        sweeps/storage/objects/trial.py sweeps/storage/trial_reuse.py
         trainer/models/saving.py minrl/records/earlier_ends.py minrl/records/owner.py
         minrl/records/temporary_files.py trainer/trial/rehearsal/edge_cases.py
     """,

@@ -69,8 +69,9 @@ class DryRunner(RayTuneRunner):
         """Plans for this machine, without asking Slurm."""
         return Runner.accept(self, submission)
 
-    def open_folder(self) -> None:
+    def fetch_sweep(self) -> bool:
         """Downloads nothing."""
+        return False
 
     def check_machines(self, sweep: PlannedSweep) -> None:
         """The sweep may be meant for another machine, so `print_forecast` only warns of what this one lacks."""

@@ -14,7 +14,6 @@ from minrl.records.plan import EMPTY_PLAN, read_plan
 from minrl.sweeps.file.spec import list_built_in_sweeps, parse_evaluation_name
 from minrl.sweeps.grid.overrides import format_override
 from minrl.sweeps.planning.evaluation_edits import name_evaluation
-from minrl.sweeps.planning.evaluations import has_saved_models
 from minrl.sweeps.planning.ledger import read_ledger, require_sweep
 from minrl.sweeps.ray_tune.runner import RayTuneRunner
 from minrl.sweeps.run import submit
@@ -63,7 +62,7 @@ def add_evaluation(request: SweepRequest, name: str, settings: Sequence[str]) ->
     submission = _build_unchanged_submission(request, runs_dir / sweep)
     if submission.spec.program is not None:
         raise ConfigError(f"{sweep} has a custom trainer: run `minrl evaluate` on a model that it saved")
-    if not any(has_saved_models(row.path, request.storage is not None) for row in trained):
+    if not any(submission.options.storage.has_saved_models(row.path) for row in trained):
         raise ConfigError(f"no trial of {sweep} has a saved model: add --retrain to `minrl sweep` to train them again")
     if Path.cwd() != cwd:  # it is now that of the last submission
         settings = [_anchor(item, cwd) for item in settings]

@@ -9,7 +9,7 @@ from minrl.sweeps.planning.ledger import list_sweep_names
 from minrl.sweeps.progress.logs import follow_logs
 from minrl.sweeps.running.activity import watch_sweep_activity
 from minrl.sweeps.running.repair.stopping_trial import stop_sweeps, stop_trials
-from minrl.sweeps.storage.shared_folder import open_shared_sweep_folder
+from minrl.sweeps.storage.choice import choose_storage
 
 
 def submit_to_ray(
@@ -50,7 +50,7 @@ def print_logs(sweep: str, follow: bool, runs_dir: Path, address: str | None, st
             return stream_job_logs(client, job, console) or 0
         console.print(client.get_job_logs(job), end="", soft_wrap=True)
         return 0
-    shared = open_shared_sweep_folder(sweep, runs_dir, storage)
+    shared = choose_storage(storage).open_existing_sweep(sweep, runs_dir)
     with suppress(KeyboardInterrupt):
         for text in follow_logs(shared, watch_sweep_activity(shared) if follow else lambda: False):
             console.print(text, end="", soft_wrap=True)
@@ -77,7 +77,7 @@ def stop_sweeps_or_trials(
         if options:
             options += [f"--reason={reason}", *(["--undo"] if undo else [])]
         return _stop_on_cluster(address, names, options)
-    folders = [open_shared_sweep_folder(name, runs_dir, storage) for name in names]
+    folders = [choose_storage(storage).open_existing_sweep(name, runs_dir) for name in names]
     messages = stop_trials(folders, trials, labels, reason, undo) if trials or labels else stop_sweeps(folders)
     for message in messages:
         open_console().print(message, soft_wrap=True)

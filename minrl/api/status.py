@@ -43,7 +43,8 @@ from minrl.sweeps.running.activity import (
 from minrl.sweeps.running.killed_jobs import correct_killed_trials
 from minrl.sweeps.running.repair.disk_space import describe_disk_use
 from minrl.sweeps.running.start_log import describe_failed_starts, read_start_log, summarize_failed_starts
-from minrl.sweeps.storage.shared_folder import SharedFolder, open_shared_sweep_folder
+from minrl.sweeps.storage.choice import choose_storage
+from minrl.sweeps.storage.shared_folder import SharedFolder
 
 
 @dataclass(frozen=True)
@@ -74,7 +75,7 @@ def print_status(request: StatusRequest) -> int:
     elif sweep is None:
         _print_all_sweeps(request, console)
     else:
-        _print_one_sweep(request, open_shared_sweep_folder(sweep, runs_dir, request.storage), console)
+        _print_one_sweep(request, choose_storage(request.storage).open_existing_sweep(sweep, runs_dir), console)
     return 0
 
 
@@ -158,7 +159,7 @@ def _print_one_sweep(request: StatusRequest, shared: SharedFolder, console: Cons
         print_sweep_status(shared.path, request.trials, console)
         for line in describe_failed_starts(read_start_log(shared)):
             console.print(line, soft_wrap=True)
-        for line in describe_sweep_activity(shared, request.storage):
+        for line in describe_sweep_activity(shared):
             console.print(line, soft_wrap=True)
 
 

@@ -62,8 +62,8 @@ from minrl.sweeps.running.plan_report import list_plan_changes
 from minrl.sweeps.running.submission import Submission, plan_sweep
 from minrl.sweeps.running.sweep_checks import check_machine
 from minrl.sweeps.slurm.roles import JobRole, choose_job_role
-from minrl.sweeps.storage.objects import ObjectStorage
-from minrl.sweeps.storage.shared_folder import SharedFolder, open_shared_sweep_folder
+from minrl.sweeps.storage.choice import choose_storage
+from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import JobCommand
 from minrl.trainer.recording.code_copies import hash_from_copy
 
@@ -154,7 +154,7 @@ class SweepRequest:
             address=self.address,
             concurrency=self.concurrency,
             notify=self.notify or spec.notify,
-            storage=ObjectStorage(self.storage) if self.storage else None,
+            storage=choose_storage(self.storage),
             job_command=self.job_command,
             waits=self.waits or self.until_decided is not None,
             write_pages=write_mlflow_pages,
@@ -191,7 +191,7 @@ class SweepRequest:
 
     def _build_job_submission(self, runs_dir: Path, name: str) -> Submission:
         """What was submitted, whatever is in the files by now. Options that would change the plan do not apply."""
-        sweep_dir = open_shared_sweep_folder(name, runs_dir, self.storage).path
+        sweep_dir = choose_storage(self.storage).open_existing_sweep(name, runs_dir).path
         record, is_trusted = choose_job_submission(sweep_dir, self.file)
         spec = replace(rebuild_submitted_spec(record, runs_dir), name=sweep_dir.name)
         submission = self._apply_options(spec, runs_dir, select_resumed_trials(record, spec, NO_CHANGES))
@@ -212,7 +212,9 @@ class SweepRequest:
         options = (self.add_seeds, self.confirm, self.retrain, *self.accept_edit, *self.reuse)
         command = JobCommand(attempt, hash_json([self.file, repr(self.changes), self.keep_code, *options]))
         changes_plan = self.changes != NO_CHANGES or self.keep_code is not None or any(options)
-        choice = choose_job_role(command, self.file, self.runs_dir.resolve(), self.storage, changes_plan)
+        choice = choose_job_role(
+            command, self.file, self.runs_dir.resolve(), choose_storage(self.storage), changes_plan
+        )
         if choice.role is JobRole.submits:
             return replace(self, job_command=command)
         print_note_once(f"this job runs {choice.sweep} as it was last submitted: {choice.reason}")

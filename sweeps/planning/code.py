@@ -5,7 +5,7 @@ import, so it needs no repository and no commit. `list_code_files` is the one fi
 """
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from functools import cache
@@ -20,7 +20,6 @@ from minrl.core.code_copy import (
 from minrl.core.file_hashes import hash_files
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated
-from minrl.records.copy_rules import find_private_files, find_secret_files
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.trainers.custom.command_files import find_files_of_all_commands, is_code
 from minrl.trainer.custom_code.frozen_code import list_both_paths, list_module_files, list_modules_and_scripts
@@ -29,12 +28,13 @@ from minrl.trainer.custom_code.trial_hashes import is_site_packages_or_stdlib
 from minrl.trainer.recording.code_copies import run_from_copy
 from minrl.trainer.recording.input_hashes import hash_trial_data, hash_trial_modules
 
+type UncopyableFinder = Callable[[Collection[Path], Path], set[str]]  # takes code files, and the sweep file
 
-def attach_code(trials: Sequence[PlannedTrial], sweep_file: Path, has_storage: bool) -> list[PlannedTrial]:
-    """Gives each trial a copy of its code, without the secret files. Each file is read once.
 
-    has_storage: the copy goes to object storage, which keeps no permissions. So no private file is copied.
-    """
+def attach_code(
+    trials: Sequence[PlannedTrial], sweep_file: Path, find_uncopyable: UncopyableFinder
+) -> list[PlannedTrial]:
+    """Gives each trial a copy of its code, without the files that must not be copied. Each file is read once."""
     files_by_cell: dict[str, list[Path]] = {}
     files_by_trial = []
     for trial in trials:
@@ -43,11 +43,7 @@ def attach_code(trials: Sequence[PlannedTrial], sweep_file: Path, has_storage: b
             files_by_cell[cell] = list_copied_files(trial.config, trial.identity.variant)
         files_by_trial.append(files_by_cell[cell])
     new_files = {file for files in files_by_trial for file in files if find_copied_source(file) is None}
-    private = set()
-    if new_files and has_storage:
-        private = find_private_files(new_files, sweep_file.parent)
-    elif new_files:
-        private = find_secret_files(new_files, sweep_file)
+    private = find_uncopyable(new_files, sweep_file) if new_files else set()
     read_once = cache(read_source)
     return [
         replace(

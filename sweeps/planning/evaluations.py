@@ -15,10 +15,9 @@ from minrl.core.masking import MASK, is_masked, mask_certain_secrets
 from minrl.core.notes import print_note_once
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
-from minrl.records.directory import AVERAGED_POLICY_DIR, TrialRecord
+from minrl.records.directory import TrialRecord
 from minrl.records.plan import EMPTY_PLAN, read_plan
-from minrl.records.reevaluation import list_missing_evaluations, read_average_power, read_named_eval_settings
-from minrl.records.repair import find_record_damage
+from minrl.records.reevaluation import list_missing_evaluations, read_named_eval_settings
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.code import use_kept_code
@@ -183,17 +182,6 @@ def _reject_unused_settings(settings: Sequence[str]) -> None:
             sizes = {"evaluation.k": "evaluation.final_k", "evaluation.problems": "evaluation.final_problems"}
             advice = f"write {sizes[key]}" if key in sizes else "leave it out"
             raise ConfigError(f"{key} is no setting of the evaluation of a trained model: {advice}")
-
-
-def has_saved_models(trial: Path, has_storage: bool) -> bool:
-    """Whether a finished trial can be evaluated. It cannot if it is from an archive, or if its weights were removed."""
-    record = TrialRecord(trial)
-    if next(find_record_damage(record), None) is not None:  # it is repaired first, and its job reports missing weights
-        return True
-    if has_storage:
-        return not record.environment().get("restored_from")
-    folders = ["policy"] if read_average_power(record) is None else ["policy", AVERAGED_POLICY_DIR]
-    return all((trial / folder).is_dir() for folder in folders)
 
 
 def describe_evaluations(

@@ -7,10 +7,11 @@ from pathlib import Path
 
 from minrl.core.code_copy import differs_from_file
 from minrl.core.errors import ConfigError
+from minrl.records.copy_rules import find_secret_files
 from minrl.sweeps.file.changes import select_variants
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.choices import PlanChoices
-from minrl.sweeps.planning.code import attach_code
+from minrl.sweeps.planning.code import UncopyableFinder, attach_code
 from minrl.sweeps.planning.history import SweepHistory, read_history
 from minrl.sweeps.planning.kept_code import KeptCode, find_kept_code
 from minrl.sweeps.planning.recorded_settings import apply_recorded_settings
@@ -26,12 +27,12 @@ def expand_sweep(
     choices: PlanChoices,
     history: SweepHistory,
     missing: list[str] | None = None,
-    has_storage: bool = False,
+    find_uncopyable: UncopyableFinder = find_secret_files,
 ) -> list[PlannedTrial]:
     """All trials, ordered by seed. An existing sweep keeps the defaults with which it began.
 
     missing: if given, missing models and datasets are added to this list instead of raising an error.
-    has_storage: the copy of the code goes to object storage.
+    find_uncopyable: finds the code files of which no copy is kept.
     """
     clear_code_caches()
     if choices.resumes is not None:
@@ -50,7 +51,7 @@ def expand_sweep(
         part = select_variants(spec, variants)  # with the variants that these continue
         trials = apply_recorded_settings(part, expand_with_search(part, seeds, missing, runs_dir), history, retrained)
         wanted = [trial for trial in trials if trial.identity.variant in variants]
-        return attach_code(wanted, spec.folder / Path(spec.source).name, has_storage)
+        return attach_code(wanted, spec.folder / Path(spec.source).name, find_uncopyable)
 
     trials = []
     for variant, kept in _find_kept_code(spec, choices, history).items():

@@ -15,9 +15,8 @@ from minrl.core.errors import MachineError
 from minrl.core.nonfatal import NonfatalStream
 from minrl.core.repeater import PeriodicThread
 from minrl.core.terminal import open_console
-from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.shared_folder import LOGS_DIR, SharedFolder
 from minrl.sweeps.storage.slurm_jobs import list_job_scripts
-from minrl.sweeps.storage.sync import LOGS_DIR
 
 SWEEP_LOG = "the log of the sweep"  # for a warning if it fails
 LOG_WIDTH = 120

@@ -12,11 +12,13 @@ from minrl.records.plan import EMPTY_PLAN, read_plan
 from minrl.sweeps.file.spec import list_built_in_sweeps
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_ledger
 from minrl.sweeps.planning.submissions import get_submission_file, read_submission
+from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import list_job_scripts
 
 
-def describe_how_to_resume(sweep_dir: Path, storage: str | None = None, rows: Sequence[TrialRow] = ()) -> list[str]:
+def describe_how_to_resume(shared: SharedFolder, rows: Sequence[TrialRow] = ()) -> list[str]:
     """A line for a sweep without a runner; empty if a trial still runs, or if all that were to run are finished."""
+    sweep_dir = shared.path
     plan, rows = read_plan(sweep_dir) or EMPTY_PLAN, rows or read_ledger(sweep_dir)
     unfinished = [row for row in rows if row.state not in FINISHED_STATES]
     if "file" not in plan or any(row.state is TrialState.running for row in rows):
@@ -33,7 +35,7 @@ def describe_how_to_resume(sweep_dir: Path, storage: str | None = None, rows: Se
             argument = str(Path(record.folder, argument))
     if not unfinished:
         return []
-    words = [verb, argument, *(("--storage", storage) if storage else ())]
+    words = [verb, argument, *shared.command_options]
     arguments = shlex.join(["submit", argument, "--slurm"] if list_job_scripts(sweep_dir) else words)
     return [
         escape_unprintable(f"nothing runs this sweep: `{format_cli_command(arguments, sweep_dir.parent)}` resumes it")

@@ -1,7 +1,7 @@
 """The runner of `minrl sweep`: Ray Tune's *driver*, on this machine or on a Ray cluster."""
 
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager
 from functools import partial
 
 from minrl.sweeps.planning.ledger import read_ledger
@@ -24,9 +24,7 @@ from minrl.sweeps.running.submission import Submission
 from minrl.sweeps.running.submitting import Turn
 from minrl.sweeps.running.tracking import open_tracking
 from minrl.sweeps.storage.bases import BaseModelError, BaseModelTraining
-from minrl.sweeps.storage.shared_folder import ObjectStorageFolder
 from minrl.sweeps.storage.stopping import StopRequest
-from minrl.sweeps.storage.sync import StorageSync
 
 
 class RayTuneRunner(Runner):
@@ -35,24 +33,14 @@ class RayTuneRunner(Runner):
     stop: StopRequest
     _held: ExitStack  # Ray and the driver's lock
     _is_driver = True
-    _storage_sync: StorageSync | None = None
 
     def accept(self, submission: Submission) -> Submission:
         options = mark_if_slurm_has_jobs(submission.options, submission.sweep_dir, self.console)
         return super().accept(submission.with_options(by_slurm=options.by_slurm))
 
-    def open_folder(self) -> None:
-        storage, sweep_dir = self.options.storage, self.shared.path
-        if storage is None:
-            return
-        with storage.temporary_marker():
-            pass  # only checks that it is writable
-        self.shared, self._storage_sync = ObjectStorageFolder(sweep_dir, storage), StorageSync(storage, sweep_dir)
-        with self.console.status("reading the sweep from the storage"):
-            if is_sweep_running(self.shared):
-                self.shared.refresh()
-            else:
-                self._storage_sync.download()
+    def fetch_sweep(self) -> bool:
+        with self.console.status("reading the sweep"):
+            return self.shared.fetch_for_driver(is_sweep_running)
 
     def check_machines(self, sweep: PlannedSweep) -> None:
         super().check_machines(sweep)
@@ -75,7 +63,7 @@ class RayTuneRunner(Runner):
         with take_turn(self.shared, self.stop, self._held, self.console, self.options.by_slurm) as self._is_driver:
             if self._is_driver:
                 wait_for_orphaned_trials(sweep.read_rows, self.console)
-            has_all_files = self._is_driver or self.options.storage is None
+            has_all_files = self._is_driver or self.options.storage.shares_runs_dir
             yield Turn(has_runners=not self._is_driver, prepares_folders=has_all_files)
 
     def run(self, sweep: PlannedSweep, record: SubmissionRecord) -> int:
@@ -87,7 +75,7 @@ class RayTuneRunner(Runner):
         options, tracking = open_tracking(self.options, sweep.sweep_dir, record.plan, console)
         queue = JobQueue(sweep, options, record, shared, tracking, self.stop, console)
         with open_sweep_log(queue, shared, console) as log:
-            with update_mlflow_sweep_run(queue), self._storage_sync or nullcontext():
+            with update_mlflow_sweep_run(queue), shared.share_as_driver():
                 if options.follows:  # its record may not be the newest
                     queue.follow()
                 errors = self._run_with_tune(queue, log)
@@ -110,7 +98,7 @@ class RayTuneRunner(Runner):
             show_progress(queue, progress, bases, self.console, log) as refresh_progress,
             copy_trials_to_mlflow(queue) as refresh_mlflow,
         ):
-            schedule = JobSchedule(queue, bases, self._storage_sync, self.console)
+            schedule = JobSchedule(queue, bases, self.shared, self.console)
 
             def on_tick() -> None:
                 schedule.follow()  # takes a newer submission, and stops the trials that it has removed

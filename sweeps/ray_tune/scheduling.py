@@ -14,7 +14,7 @@ from minrl.sweeps.progress.notifications import notify_of_failure
 from minrl.sweeps.running.job import TrialJob
 from minrl.sweeps.running.queue import JobQueue
 from minrl.sweeps.storage.bases import BaseModelError, BaseModelTraining
-from minrl.sweeps.storage.sync import StorageSync
+from minrl.sweeps.storage.shared_folder import SharedFolder
 
 GPU_RETRY_S = 1.0
 TRUNK_RETRY_S = 20.0  # each look at a trunk costs a new process
@@ -28,12 +28,10 @@ class JobSchedule:
         errors: Those of failed trials, by the names of their folders.
     """
 
-    def __init__(
-        self, queue: JobQueue, bases: BaseModelTraining, storage_sync: StorageSync | None, console: Console
-    ) -> None:
+    def __init__(self, queue: JobQueue, bases: BaseModelTraining, shared: SharedFolder, console: Console) -> None:
         self.queue = queue
         self.errors: dict[str, str] = {}
-        self._bases, self._storage_sync = bases, storage_sync
+        self._bases, self._shared = bases, shared
         self._console = console
         self._cores, self._memory = available_cores(), read_host_memory()  # before any trial takes its part
         self._max_processes: int | None = None  # of trials and base models together, by the memory
@@ -234,8 +232,7 @@ class JobSchedule:
         queue, names = self.queue, list(self._waiting)
         self._next_try_at = 0.0
         self._fit_into_memory()
-        if self._storage_sync is not None:
-            self._storage_sync.with_base_models(collect_base_model_configs(queue.trials[name] for name in names))
+        self._shared.share_base_models(collect_base_model_configs(queue.trials[name] for name in names))
         for name in names:
             if not queue.jobs[name].gpus:  # the others get the GPU of their first trial
                 self._bases.add(queue.trials[name], queue.jobs[name].code_folder)

@@ -58,7 +58,7 @@ def _start_ray_early(sweep: PlannedSweep, options: RunOptions, stop: StopRequest
     """Starts Ray on this machine if there are trials to run, so that nothing is written if it cannot start."""
     has_work = any(trial.identity.trial_id not in sweep.archived for trial in sweep.to_run)
     is_running = is_sweep_running(SharedFolder(sweep.sweep_dir))
-    is_elsewhere = options.trains_elsewhere or options.storage or is_running
+    is_elsewhere = options.trains_elsewhere or not options.storage.shares_runs_dir or is_running
     if not has_work or is_elsewhere or options.on_start is not None:  # Ray would keep the caller's output open
         return nullcontext()
     # Imported here, because a finished sweep should not wait for Ray.

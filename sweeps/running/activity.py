@@ -56,17 +56,17 @@ def watch_sweep_activity(shared: SharedFolder) -> Callable[[], bool]:
     return is_active
 
 
-def describe_sweep_activity(shared: SharedFolder, storage: str | None = None) -> list[str]:
+def describe_sweep_activity(shared: SharedFolder) -> list[str]:
     """Lines on the sweep's runners and Slurm jobs, or else on how to resume it."""
     try:
         jobs = list_sweep_jobs(shared, with_ending=True, patience_s=0)
     except SlurmError as error:
-        lines = describe_runners(shared) or describe_how_to_resume(shared.path, storage)
+        lines = describe_runners(shared) or describe_how_to_resume(shared)
         return [escape_unprintable(f"the sweep's Slurm jobs are unknown: {error}"), *lines] if lines else []
     lines = [*describe_runners(shared), *describe_slurm_jobs(jobs)]
     if jobs and read_stop_time(shared) is not None:
         lines.append("the sweep is stopped, so its jobs take no further step until you submit it again")
-    return lines or describe_how_to_resume(shared.path, storage, correct_killed_trials(read_ledger(shared.path)))
+    return lines or describe_how_to_resume(shared, correct_killed_trials(read_ledger(shared.path)))
 
 
 def summarize_slurm_jobs(shared: SharedFolder) -> list[dict[str, str]] | None:

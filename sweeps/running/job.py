@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import os
-import stat
 import time
 from collections.abc import Mapping
 from contextlib import ExitStack
@@ -30,8 +29,7 @@ from minrl.records.tracking.parent import sync_sweep_to_mlflow
 from minrl.records.tracking.store import MlflowTarget
 from minrl.sweeps.planning.code import get_project_folder
 from minrl.sweeps.planning.submissions import choose_code_modes
-from minrl.sweeps.storage.objects import ObjectStorage
-from minrl.sweeps.storage.trial import SyncedTrialStorage, TrialStorage
+from minrl.sweeps.storage.interface import SHARED_DISK, Storage
 from minrl.sweeps.trainers.interface import Attempt, LauncherFactory, Progress, Trainer
 from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.custom_code.frozen_code import freeze_custom_code
@@ -54,8 +52,8 @@ STOP_REQUEST_WAIT_S = 10.0  # after a signal to all processes, the runner's requ
 class TrialJob:
     """What a worker process needs to run a trial.
 
-    The trial stops before its next step once `stop_file` asks for that. With `storage`, the paths are those of the
-    driver, and nodes work on their own disks (`sweeps.storage.trial`).
+    The trial stops before its next step once `stop_file` asks for that. The paths are those of the runner, and
+    `storage` says where the trial writes.
 
     code_folder: the folder of the sweep file, if custom modules are in it. cwd: where the sweep was submitted.
     inputs: the hashes of its data at that time. code: the copy of its code.
@@ -76,7 +74,7 @@ class TrialJob:
     stop_file: Path
     code_folder: Path | None = None
     inputs: Mapping[str, str] = field(default_factory=dict)
-    storage: ObjectStorage | None = None
+    storage: Storage = SHARED_DISK
     gpus: float | None = None
     forks: ForkPlan = NO_FORKS
     code: CodeCopy = field(default_factory=dict)
@@ -130,11 +128,6 @@ class TrialJob:
         """The id of the base model that the driver trains for this trial; None if it starts from a given model."""
         return self.base if needs_base_training(self.config.model) else None
 
-    def make_trial_storage(self) -> TrialStorage:
-        if self.storage is None:
-            return TrialStorage(self.path, self.bases_dir, self.stop_file, self.key)
-        return SyncedTrialStorage(self.storage, f"{self.path.parent.name}/{self.path.name}", self.stop_file, self.key)
-
 
 def _keeps_models_in_memory(config: TrialConfig) -> bool:
     uses_vllm = config.rollout.backend is GeneratorBackend.vllm
@@ -160,7 +153,7 @@ class TrialRunner:
     ) -> None:
         self._job = job
         self._is_ready = self._has_started = self.has_stepped = False
-        self._storage = job.make_trial_storage()
+        self._storage = job.storage.open_trial(job.path, job.bases_dir, job.stop_file, job.key)
         path = self._storage.path
         redirect_output_to_log(path / LOG_FILE)
         self._has_gpus = not job.devices or use_reserved_gpus(job.path, job.devices, path)
@@ -271,8 +264,7 @@ class TrialRunner:
         if self._job.source is not None and not self._is_only_evaluated():
             job = self._job
             modes = choose_code_modes(job.code, get_project_folder(job.config), job.path.parent)
-            # Object storage keeps no permissions, and a file may have become private since the submission.
-            code = {file: job.code[file] for file, mode in modes.items() if job.storage is None or mode & stat.S_IROTH}
+            code = {file: job.code[file] for file in job.storage.list_copyable_files(modes)}
             write_trial_source(self._storage.path, self._job.source, code, modes)
         self._has_started = True
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from minrl.sweeps.running.mlflow_run import PageWriter
-from minrl.sweeps.storage.objects import ObjectStorage
+from minrl.sweeps.storage.interface import SHARED_DISK, Storage
 from minrl.sweeps.storage.slurm_jobs import JobCommand
 
 
@@ -18,7 +18,7 @@ class RunOptions:
         address: That of a Ray cluster.
         concurrency: The user's limit on concurrent trials, in place of the sweep file's.
         notify: A web address or a command (`sweeps.progress.notifications`).
-        storage: Shared by the nodes of a cluster or the workers, if they do not share the runs folder.
+        storage: Where the runs folder is kept.
         is_worker: This process is `minrl work`.
         follows: This process submits nothing, and runs the newest submission.
         by_slurm: Slurm's jobs run the trials.
@@ -32,7 +32,7 @@ class RunOptions:
     address: str | None = None
     concurrency: int | None = None
     notify: str | None = None
-    storage: ObjectStorage | None = None
+    storage: Storage = SHARED_DISK
     is_worker: bool = False
     follows: bool = False
     by_slurm: bool = False

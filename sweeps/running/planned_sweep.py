@@ -15,7 +15,7 @@ from minrl.records.plan import Plan, read_plan
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.edits import EditReview, KeptTrial, ProjectEdits
-from minrl.sweeps.planning.evaluations import has_saved_models, plan_evaluations
+from minrl.sweeps.planning.evaluations import plan_evaluations
 from minrl.sweeps.planning.history import StoredTrial, SweepHistory, read_stored_trials
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_trial_rows
 from minrl.sweeps.planning.matching import (
@@ -28,6 +28,7 @@ from minrl.sweeps.planning.matching import (
 from minrl.sweeps.planning.retraining import RETRAIN, add_retired_relatives, list_resumed_retraining, replace_trials
 from minrl.sweeps.planning.sameness import TrialComparer
 from minrl.sweeps.planning.trials import PlannedTrial, build_plan_entries, with_id
+from minrl.sweeps.storage.interface import Storage
 from minrl.sweeps.storage.other_sweeps import find_finished_elsewhere
 from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
@@ -141,18 +142,15 @@ def match_sweep(
     return sweep
 
 
-def attach_evaluations(sweep: PlannedSweep, has_storage: bool, missing: list[str] | None = None) -> PlannedSweep:
-    """Gives the trials the sweep's named evaluations. The arguments and the errors are those of `plan_evaluations`.
-
-    has_storage: the saved models are in object storage.
-    """
+def attach_evaluations(sweep: PlannedSweep, storage: Storage, missing: list[str] | None = None) -> PlannedSweep:
+    """Gives the trials the sweep's named evaluations. The arguments and the errors are those of `plan_evaluations`."""
     evaluations = tuple(plan_evaluations(sweep.spec, sweep.choices, sweep.history, sweep.trials, missing))
     if not evaluations:
         return sweep
     trials = []
     for trial, row in zip(sweep.trials, sweep.rows, strict=True):
         source = sweep.reused.get(row.trial_id, row.path if row.is_trained else None)
-        is_gone = row.trial_id in sweep.archived or (source is not None and not has_saved_models(source, has_storage))
+        is_gone = row.trial_id in sweep.archived or (source is not None and not storage.has_saved_models(source))
         trials.append(replace(trial, evaluations=() if is_gone else evaluations))
     return replace(sweep, trials=trials, evaluations=evaluations)
 

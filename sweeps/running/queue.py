@@ -1,6 +1,5 @@
 """The jobs of a runner, which is Ray Tune's driver or a worker. They follow the sweep's newest submission."""
 
-import os
 import socket
 import time
 from collections import Counter
@@ -94,7 +93,7 @@ class JobQueue:
         self.sweep, self.options, self.stop = sweep, options, stop
         self.running: dict[str, TrialJob] = {}
         self.waiting_for = ""
-        has_machines = options.is_worker or options.address is not None or options.storage is not None
+        has_machines = options.is_worker or options.address is not None or not options.storage.shares_runs_dir
         self._is_central = bool(has_machines and tracking and parse_sqlite_path(tracking.uri))
         self.tracking = tracking
         self._shared, self._console = shared, console
@@ -176,7 +175,7 @@ class JobQueue:
             self._console.print(f"warning: the newest submission is not followed: {error}", soft_wrap=True)
             return False
         self._console.print(f"submission {record.number} by {record.user}: {record.changes}", soft_wrap=True)
-        has_same_owner = self.options.storage is None and file.stat().st_uid == os.getuid()
+        has_same_owner = self.options.storage.is_written_by_user(file)
         self._take_submission(record, trials, is_trusted=has_same_owner or is_own_submission(file))
         return True
 

@@ -30,7 +30,7 @@ class Runner(ABC):
     Attributes:
         is_dry_run: Whether `submit` ends before the record, with `print_forecast`.
         options: Those of the submission, from `accept` on.
-        shared: The sweep's folder, from `accept` on. `open_folder` may replace it.
+        shared: The sweep's folder, from `accept` on.
         stop: Set by `start` if the runner handles signals.
     """
 
@@ -44,11 +44,13 @@ class Runner(ABC):
 
     def accept(self, submission: Submission) -> Submission:
         """Returns the submission with the options that say where this runner's trials will run."""
-        self.options, self.shared = submission.options, SharedFolder(submission.sweep_dir)
+        self.options = submission.options
+        self.shared = self.options.storage.open_folder(submission.sweep_dir)
         return submission
 
-    def open_folder(self) -> None:  # noqa: B027
-        """Fetches what other machines know of the sweep, if they share it through object storage."""
+    def fetch_sweep(self) -> bool:
+        """Gets what other machines have stored of the sweep. Returns whether its folder may have changed."""
+        return False
 
     def check_machines(self, sweep: PlannedSweep) -> None:
         """Raises `ConfigError` if the machines that will train could not. Otherwise prints warnings."""

@@ -12,6 +12,7 @@ from minrl.sweeps.planning.expansion import expand_sweep
 from minrl.sweeps.planning.history import SweepHistory, read_history
 from minrl.sweeps.running.options import RunOptions
 from minrl.sweeps.running.planned_sweep import PlannedSweep, attach_evaluations, match_sweep
+from minrl.sweeps.storage.interface import Storage
 
 
 @dataclass(frozen=True)
@@ -38,15 +39,15 @@ def plan_sweep(submission: Submission, missing: list[str] | None = None) -> Plan
     """Steps 1 and 2. Missing models and datasets are added to `missing`; without it, they raise an error."""
     spec, choices, options = submission.spec, submission.choices, submission.options
     history = read_history(submission.sweep_dir)
-    has_storage = options.storage is not None
-    spec = keep_planned_evaluation(spec, choices, history, has_storage)
-    trials = expand_sweep(spec, choices, history, missing, has_storage)
-    sweep = attach_evaluations(match_sweep(spec, choices, history, trials, options.is_worker), has_storage, missing)
+    storage = options.storage
+    spec = keep_planned_evaluation(spec, choices, history, storage)
+    trials = expand_sweep(spec, choices, history, missing, storage.find_uncopyable_files)
+    sweep = attach_evaluations(match_sweep(spec, choices, history, trials, options.is_worker), storage, missing)
     return replace(sweep, missing=tuple(missing or ()))
 
 
 def keep_planned_evaluation(
-    spec: SweepSpec, choices: PlanChoices, history: SweepHistory, has_storage: bool
+    spec: SweepSpec, choices: PlanChoices, history: SweepHistory, storage: Storage
 ) -> SweepSpec:
     """`spec`, in which an edit of the evaluation has become a named evaluation, if that keeps the work of any trial.
 
@@ -56,7 +57,7 @@ def keep_planned_evaluation(
         return spec
     for edit in iter_evaluation_edits(spec, history):
         try:
-            trials = expand_sweep(edit.spec, choices, history, [], has_storage)
+            trials = expand_sweep(edit.spec, choices, history, [], storage.find_uncopyable_files)
             sweep = match_sweep(edit.spec, choices, history, trials)
         except ConfigError:  # the earlier settings do not fit the other edits, so the file is planned as it is
             continue

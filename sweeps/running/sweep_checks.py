@@ -43,11 +43,8 @@ def check_machine(sweep: PlannedSweep, options: RunOptions, console: Console | N
     If workers run the sweep, another submission may come from a machine that cannot train it.
     """
     for trial in sweep.trials:
-        if options.storage is not None and trial.config.trainer.trunks is not None:
-            raise ConfigError(
-                f"{sweep.spec.source}: {trial.identity.variant} needs the training of another variant, which "
-                "machines cannot share through --storage: use a runs folder that all of them can read"
-            )
+        if reason := options.storage.find_unsupported(trial.config):
+            raise ConfigError(f"{sweep.spec.source}: {trial.identity.variant} {reason}")
     trains_here = options.is_worker or not list_live_workers(SharedFolder(sweep.sweep_dir))
     findings = list(find_machine_problems(sweep, options)) if trains_here else []
     findings += [MachineFinding("missing", f"{sweep.spec.source}: {text}") for text in sweep.missing]
@@ -72,7 +69,7 @@ def find_machine_problems(
         yield from estimate_needs(remaining).find_setup_problems()
         yield from estimate_needs(sweep.to_train).find_local_misfits(longest_prompt)
         yield from _find_too_few_cores(sweep.spec.source, remaining)
-    if not (on_cluster and options.storage) and (to_train := sweep.to_train):
+    if (options.storage.shares_runs_dir or not on_cluster) and (to_train := sweep.to_train):
         yield from estimate_needs(to_train).find_space_problems(plan_workload(sweep, to_train, options), on_cluster)
 
 
@@ -108,9 +105,9 @@ def count_concurrent_trials(sweep: PlannedSweep, trials: Sequence[PlannedTrial],
 def plan_workload(sweep: PlannedSweep, trials: Sequence[PlannedTrial], options: RunOptions) -> Workload:
     """What this machine has to hold. Only a new sweep that will run here to its end must fit on the disk."""
     concurrency = count_concurrent_trials(sweep, trials, options)
-    if options.storage is not None:  # other machines may train the rest
+    if not options.storage.shares_runs_dir:  # other machines may train the rest
         trials = trials[:concurrency]
-    is_whole_sweep = not (options.trains_elsewhere or options.storage or sweep.spec.budget_s)
+    is_whole_sweep = options.storage.shares_runs_dir and not (options.trains_elsewhere or sweep.spec.budget_s)
     return Workload(
         configs=[trial.config for trial in trials],
         runs_dir=sweep.runs_dir,

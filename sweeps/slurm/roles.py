@@ -16,7 +16,8 @@ from minrl.sweeps.file.spec import LABEL_PATTERN, find_sweep_file, load_spec
 from minrl.sweeps.planning.ledger import list_sweep_names
 from minrl.sweeps.planning.submissions import SubmissionRecord, read_submissions
 from minrl.sweeps.planning.submitted_sweep import is_submission_of_file
-from minrl.sweeps.storage.shared_folder import SharedFolder, open_shared_sweep_folder
+from minrl.sweeps.storage.interface import SHARED_DISK, Storage
+from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import JobCommand, find_submitting_attempt, list_submitting_arrays, read_stop_time
 
 
@@ -37,9 +38,7 @@ class RoleChoice:
     reason: str = ""
 
 
-def choose_job_role(
-    command: JobCommand, file: str, runs_dir: Path, storage: str | None, changes_plan: bool
-) -> RoleChoice:
+def choose_job_role(command: JobCommand, file: str, runs_dir: Path, storage: Storage, changes_plan: bool) -> RoleChoice:
     """changes_plan: whether the command has options such as ``--add-seeds``, which only a submission can apply."""
     shared = find_job_sweep(file, runs_dir, storage, command)
     record = None if shared is None else next(iter(read_submissions(shared.path, limit=1)), None)
@@ -71,7 +70,7 @@ def choose_job_role(
 
 
 def find_job_sweep(
-    file: str, runs_dir: Path, storage: str | None = None, command: JobCommand | None = None
+    file: str, runs_dir: Path, storage: Storage = SHARED_DISK, command: JobCommand | None = None
 ) -> SharedFolder | None:
     """The existing sweep that a job's FILE means, even if the file is half edited by now."""
     sweeps = [SharedFolder(runs_dir / name) for name in list_sweep_names(runs_dir)]
@@ -84,7 +83,7 @@ def find_job_sweep(
         names += [file] if LABEL_PATTERN.fullmatch(file) else []
     for name in names[:1]:
         with suppress(ConfigError):  # there is no such sweep yet
-            return open_shared_sweep_folder(name, runs_dir, storage)
+            return storage.open_existing_sweep(name, runs_dir)
     return None
 
 

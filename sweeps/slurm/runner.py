@@ -47,7 +47,7 @@ from minrl.sweeps.slurm.script import (
     count_job_workers,
     estimate_node_bytes,
 )
-from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.shared_folder import LOGS_DIR, SharedFolder
 from minrl.sweeps.storage.slurm_jobs import (
     SLURM_DIR,
     cancel_waiting_jobs,
@@ -56,7 +56,6 @@ from minrl.sweeps.storage.slurm_jobs import (
     list_sweep_jobs,
     mark_job_ending,
 )
-from minrl.sweeps.storage.sync import LOGS_DIR
 
 # The options of sbatch that may name a type of GPU. The first that does counts.
 GPU_TYPE_OPTIONS = (("--gres", "--gpus", "-G", "--gpus-per-node"), ("--constraint", "-C"), ("--partition", "-p"))

@@ -17,8 +17,8 @@ from minrl.core.nonfatal import warn_on_error
 from minrl.core.slurm import parse_slurm_duration
 from minrl.sweeps.planning.trials import PlannedTrial, estimate_needs
 from minrl.sweeps.running.submission import Submission
+from minrl.sweeps.storage.shared_folder import LOGS_DIR
 from minrl.sweeps.storage.slurm_jobs import SCRIPTS_DIR
-from minrl.sweeps.storage.sync import LOGS_DIR
 from minrl.trainer.trial.forecast.placement import max_trials_per_gpu
 from minrl.trainer.trial.gpus import count_reserved_gpus
 

@@ -16,7 +16,7 @@ from minrl.core.locks import is_locked, own_file
 from minrl.core.repeater import PeriodicThread
 from minrl.core.slurm import read_current_attempt
 from minrl.records.owner import HEARTBEAT_S, HEARTBEAT_TIMEOUT_S
-from minrl.sweeps.storage.shared_folder import WORKERS_DIR, ObjectStorageFolder, SharedFolder
+from minrl.sweeps.storage.shared_folder import WORKERS_DIR, SharedFolder
 
 PROCESS_FILE = "process.json"  # its time is the worker's newest heartbeat
 LOCK_FILE = ".lock"  # next to it, on the worker's machine
@@ -48,8 +48,7 @@ class WorkerPresence:
         process = {"host": socket.gethostname(), "pid": os.getpid()}
         if (attempt := read_current_attempt()) is not None:
             process |= {"slurm_job": attempt.job_id, "restarts": attempt.restarts}
-        if isinstance(self._shared, ObjectStorageFolder):  # other processes of this machine may have their own copy
-            process["lock"] = str((self.folder / LOCK_FILE).absolute())
+        process |= self._shared.describe_lock(self.folder / LOCK_FILE)
         self._lock.enter_context(own_file(self.folder / LOCK_FILE))
         self._shared.write(f"{_get_worker_folder(self.name)}/{PROCESS_FILE}", process)
         write_json(self.folder / PROCESS_FILE, process)  # also for commands that see only this machine's copy

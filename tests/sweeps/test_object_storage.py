@@ -15,7 +15,7 @@ import pytest
 from minrl.core import keys
 from minrl.records.directory import TrialRecord
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
-from minrl.sweeps.storage.trial import POLL_INTERVAL_S, STOP_OBJECT
+from minrl.sweeps.storage.objects.trial import POLL_INTERVAL_S, STOP_OBJECT
 from tests.sweeps.conftest import start_minrl
 from tests.sweeps.object_store import BUCKET, object_store
 from tests.sweeps.ray_nodes import SIGNED, head, node

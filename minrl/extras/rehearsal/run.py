@@ -197,8 +197,7 @@ def _summarize_rehearsal(
     unchecked = [*not_checked, *(line for trial in rehearsed for line in trial.not_checked), NEVER_CHECKED]
     if options.uri is None:
         unchecked.append("MLflow, because of --offline")
-    if options.storage is not None:
-        unchecked.append("the object storage")
+    unchecked += options.storage.unrehearsed
     if failures:
         unchecked.append("all that comes after a failed check")
     to_run = sweep.to_run

@@ -7,8 +7,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -19,7 +18,7 @@ from minrl.core.notes import print_note_once
 from minrl.core.processes import child_process
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.ray_tune.clusters.nodes import CONNECTED, NODE_TIMEOUT_S
-from minrl.sweeps.storage.objects import ObjectStorage
+from minrl.sweeps.storage.interface import Storage
 from minrl.trainer.recording.environment import collect_environment
 from minrl.trainer.trial.forecast.memory_fit import AvailableGpus
 from minrl.trainer.trial.machine_needs import find_gpu_misfits
@@ -42,20 +41,14 @@ class NodeResources:
     gpus: float
 
 
-def check_cluster(
-    address: str, runs_dir: Path, trials: Sequence[PlannedTrial], storage: ObjectStorage | None = None
-) -> None:
-    """Raises `ConfigError` if the cluster at `address` cannot run `trials`. The message names the node.
-
-    Trials are written to `runs_dir`, or to `storage` if given.
-    """
+def check_cluster(address: str, runs_dir: Path, trials: Sequence[PlannedTrial], storage: Storage) -> None:
+    """Raises `ConfigError` if the cluster at `address` cannot run `trials`. The message names the node."""
     check_reachable(address)
-    path = str(runs_dir.resolve()) if storage is None else storage.uri
-    with _temporary_marker_file(runs_dir) if storage is None else storage.temporary_marker() as marker:
+    with storage.temporary_marker(runs_dir) as marker:
         nodes = _inspect_nodes(address, marker)
     local = collect_environment()
     for node in nodes:
-        problem = _find_node_problem(node["seen"], local, path, storage is not None)
+        problem = _find_node_problem(node["seen"], local, runs_dir, storage)
         if problem:
             raise ConfigError(f"node {node['address']} of the cluster at {address} {problem}")
     _check_cluster_capacity([NodeResources(node["address"], node["cpus"], node["gpus"]) for node in nodes], trials)
@@ -83,17 +76,6 @@ def check_reachable(address: str) -> None:
         raise ConfigError(
             f"no cluster answers at --address {address} ({reason}): `ray start --head` prints the address of a cluster"
         ) from None
-
-
-@contextmanager
-def _temporary_marker_file(runs_dir: Path) -> Iterator[str]:
-    """A file that a node can see if it shares the runs folder. It exists while the block runs.
-
-    If the runs folder does not exist yet, the file is in the nearest existing parent.
-    """
-    folder = next(parent for parent in (runs_dir.resolve(), *runs_dir.resolve().parents) if parent.is_dir())
-    with tempfile.NamedTemporaryFile(prefix=".minrl-seen-", dir=folder) as marker:
-        yield marker.name
 
 
 def _inspect_nodes(address: str, marker: str) -> list[dict[str, Any]]:
@@ -144,7 +126,7 @@ def _wait_for_inspection(process: subprocess.Popen[bytes], stdout_file: Path, st
 
 
 def _find_node_problem(
-    remote: Mapping[str, Any] | None, local: Mapping[str, Any], path: str, uses_storage: bool
+    remote: Mapping[str, Any] | None, local: Mapping[str, Any], runs_dir: Path, storage: Storage
 ) -> str | None:
     """Why a node cannot run a trial, and how to fix it; None if it can."""
     if remote is None:
@@ -154,10 +136,7 @@ def _find_node_problem(
     if "lacks" in remote:
         return f"cannot import minrl (it lacks {remote['lacks']}): install there what is installed here"
     if not remote["sees"]:
-        if uses_storage:
-            why = remote.get("why") or "it does not see this machine's files"
-            return f"cannot read --storage {path} ({why}): it needs the address and the keys that this machine has"
-        return f"does not see the runs folder {path}: --runs-dir names one that all nodes share, or take --storage"
+        return storage.describe_unseen_marker(runs_dir, remote.get("why"))
     for package in PACKAGES_TO_MATCH:
         node_version, local_version = (
             _strip_build_suffix(versions["versions"].get(package)) for versions in (remote, local)

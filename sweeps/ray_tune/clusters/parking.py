@@ -11,7 +11,6 @@ import ray
 
 from minrl.sweeps.running.job import TrialJob
 from minrl.sweeps.running.start_log import read_start_log
-from minrl.sweeps.storage.shared_folder import ObjectStorageFolder, SharedFolder
 from minrl.trainer.trial.gpus import SHARE_TOLERANCE
 
 
@@ -19,8 +18,7 @@ def must_park(job: TrialJob) -> bool:
     """Whether the job avoids its place. It may have waited in Ray since before that was set aside."""
     if job.avoided is None:
         return False
-    sweep_dir = job.path.parent
-    shared = SharedFolder(sweep_dir) if job.storage is None else ObjectStorageFolder(sweep_dir, job.storage)
+    shared = job.storage.open_folder(job.path.parent)
     return not job.avoided.union(read_start_log(shared).history.find_set_aside()).isdisjoint(job.slots)
 
 

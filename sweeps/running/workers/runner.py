@@ -24,10 +24,8 @@ from minrl.sweeps.running.sweep_checks import check_machine
 from minrl.sweeps.running.tracking import check_mlflow_store, open_tracking
 from minrl.sweeps.running.workers.worker import SweepWorker
 from minrl.sweeps.storage.presence import WorkerPresence, list_live_workers
-from minrl.sweeps.storage.shared_folder import ObjectStorageFolder
 from minrl.sweeps.storage.slurm_jobs import find_submitting_attempt, read_stop_time
 from minrl.sweeps.storage.stopping import StopRequest, add_stop_line
-from minrl.sweeps.storage.trial import STOP_OBJECT
 
 
 class WorkerRunner(Runner):
@@ -38,14 +36,8 @@ class WorkerRunner(Runner):
     def accept(self, submission: Submission) -> Submission:
         return super().accept(submission.with_options(is_worker=True))
 
-    def open_folder(self) -> None:
-        storage, sweep_dir = self.options.storage, self.shared.path
-        if storage is None:
-            return
-        storage.require_conditional_writes()
-        storage.remove(f"{sweep_dir.name}/{STOP_OBJECT}")  # has stopped an earlier `minrl sweep`
-        self.shared = ObjectStorageFolder(sweep_dir, storage)
-        self.shared.download_records()
+    def fetch_sweep(self) -> bool:
+        return self.shared.fetch_for_worker()
 
     def check_machines(self, sweep: PlannedSweep) -> None:
         check_machine(sweep, replace(self.options, concurrency=1), self.console)  # one trial at a time

@@ -1,10 +1,11 @@
 """Trains one trial of a sweep after another, as one of several workers.
 
-They have only the sweep's folder in common, on a shared disk or in object storage.
+They have only the sweep's folder in common.
 """
 
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
 
 from rich.console import Console
@@ -27,7 +28,6 @@ from minrl.sweeps.running.workers.process import TrialProcess, TrialProcessResul
 from minrl.sweeps.storage.bases import BaseModelError, BaseModelTraining
 from minrl.sweeps.storage.presence import WorkerPresence, list_live_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.sweeps.storage.trial import has_base_model, upload_base_model
 from minrl.sweeps.storage.trial_reuse import copy_reusable_trials
 from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY
 
@@ -254,8 +254,7 @@ class SweepWorker:
 
     def _run_in_process(self, trial: PlannedTrial, process: TrialProcess, view: NonfatalView) -> TrialProcessResult:
         """Trains the trial's base model if it is missing, and then the trial in its process."""
-        train_base = self._train_base if self._options.storage is None else self._train_stored_base
-        if not train_base(trial, view):
+        if not self._provide_base(trial, view):
             return TrialProcessResult()
         job = self._queue.running[trial.directory]
         self._stop.trials_run = True
@@ -291,30 +290,30 @@ class SweepWorker:
                 time.sleep(POLL_S)
         return True
 
-    def _train_stored_base(self, trial: PlannedTrial, view: NonfatalView) -> bool:
-        """Puts the base model into object storage. Only one worker trains it, because machines would differ.
+    def _provide_base(self, trial: PlannedTrial, view: NonfatalView) -> bool:
+        """Makes sure that the trial's base model exists. Returns False if this worker has to stop first."""
+        train, wait = partial(self._train_base, trial, view), partial(self._wait_for_base, view)
+        return all(
+            self._shared.provide_base_model(name, train, partial(self._lease_base, name, trial.config.seed), wait)
+            for name in collect_base_model_configs([trial])
+        )
 
-        Returns False if this worker has to stop first.
-        """
-        storage = self._options.storage
-        bases_dir = self._sweep.bases_dir
-        assert storage is not None
-        for name in collect_base_model_configs([trial]):
-            row = TrialRow("base model", trial.config.seed, {}, name, bases_dir / name, TrialState.planned, 0, 0)
-            while not has_base_model(storage, name):
-                previous_lease = self._leases.read_newest().get(name)
-                is_free = self._leases.check_availability(row, previous_lease) is TrialAvailability.free
-                lease = self._leases.acquire(row, previous_lease) if is_free else None
-                if lease is not None:
-                    try:
-                        if not self._train_base(trial, view):
-                            return False
-                        upload_base_model(storage, name, bases_dir)
-                    finally:
-                        self._leases.release(lease)
-                elif self._should_stop():
-                    return False
-                else:
-                    view.refresh("waiting for the base model, which another worker trains")
-                    time.sleep(RETRY_INTERVAL_S)
+    @contextmanager
+    def _lease_base(self, name: str, seed: int) -> Iterator[bool]:
+        """Whether this worker holds the lease of a base model while the block runs."""
+        row = TrialRow("base model", seed, {}, name, self._sweep.bases_dir / name, TrialState.planned, 0, 0)
+        previous = self._leases.read_newest().get(name)
+        is_free = self._leases.check_availability(row, previous) is TrialAvailability.free
+        lease = self._leases.acquire(row, previous) if is_free else None
+        try:
+            yield lease is not None
+        finally:
+            if lease is not None:
+                self._leases.release(lease)
+
+    def _wait_for_base(self, view: NonfatalView) -> bool:
+        if self._should_stop():
+            return False
+        view.refresh("waiting for the base model, which another worker trains")
+        time.sleep(RETRY_INTERVAL_S)
         return True

@@ -22,7 +22,7 @@ from minrl.records.tracking.mirror import MlflowMirror
 from minrl.records.tracking.missing import find_unsynced_data
 from minrl.records.tracking.parent import ensure_sweep_run, finish_sweep_run
 from minrl.records.tracking.store import MlflowTarget, prepare_mlflow_store
-from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder
+from minrl.sweeps.storage.objects.bucket import Bucket, SyncedFolder
 from tests.conftest import ROOT
 from tests.ports import free_port
 from tests.sweeps.object_store import BUCKET, object_store
@@ -130,7 +130,7 @@ def test_sixteen_trials_keep_everything_in_postgres_and_object_storage(
             runs = {run.data.tags["minrl.seed"]: run for run in seen.live(uri)}
             for record in records:
                 assert seen.points(uri, runs[str(record.identity().seed)]) == seen.written(record)
-        SyncedFolder(ObjectStorage(f"{BUCKET}/runs"), "demo", tmp_path / "there").pull()
+        SyncedFolder(Bucket(f"{BUCKET}/runs"), "demo", tmp_path / "there").pull()
     for record in records:
         there = tmp_path / "there" / record.path.name
         assert (there / "metrics.jsonl").read_bytes() == (record.path / "metrics.jsonl").read_bytes()

@@ -14,7 +14,7 @@ from statistics import fmean
 from minrl.records.directory import LifecycleState, MetricLine, TrialRecord
 from minrl.records.tracking.background import BackgroundMirror
 from minrl.records.tracking.store import MlflowTarget
-from minrl.sweeps.storage.objects import BackgroundUploader, ObjectStorage, SyncedFolder
+from minrl.sweeps.storage.objects.bucket import BackgroundUploader, Bucket, SyncedFolder
 
 
 def steps(record: TrialRecord, seconds: float, keep: Callable[[MetricLine], None]) -> list[float]:
@@ -37,9 +37,7 @@ def main(path: str, seconds: str, *kept: str) -> None:
         return
     uri, parent, storage = kept
     mirror = BackgroundMirror(MlflowTarget(uri, parent), record)
-    keeper = BackgroundUploader(
-        SyncedFolder(ObjectStorage(storage), f"demo/{record.path.name}", record.path), every_s=30
-    )
+    keeper = BackgroundUploader(SyncedFolder(Bucket(storage), f"demo/{record.path.name}", record.path), every_s=30)
 
     def keep(line: MetricLine) -> None:
         keeper.request_push()

@@ -46,10 +46,10 @@ class Lab:
         publish_submission(shared, record, sweep.trials)
         return sweep, options, record, shared
 
-    def open(self, *settings, storage_sync=None, **keys):
+    def open(self, *settings, with_nodes=None, **keys):
         sweep, options, record, shared = self.submit(*settings, **keys)
         queue = JobQueue(sweep, options, record, shared, None, StopRequest(shared.path, None), self._console)
-        self.schedule = scheduling.JobSchedule(queue, self.bases, storage_sync, self._console)
+        self.schedule = scheduling.JobSchedule(queue, self.bases, with_nodes or shared, self._console)
         return self.schedule
 
     def start_all(self):

@@ -132,9 +132,13 @@ def test_a_base_model_is_tried_on_another_gpu_before_its_error_ends_the_sweep(la
     [job] = lab.start_all()
     error = BaseModelError("no CUDA", job.path.name)
     schedule.restart_after_base_error(error)
-    assert job.make_trial_storage().should_stop()
+    assert _should_stop(job)
     schedule.finish(job.path.name)
     [again] = lab.start_all()
-    assert (again.devices, again.make_trial_storage().should_stop()) == (("1",), False)
+    assert (again.devices, _should_stop(again)) == (("1",), False)
     with pytest.raises(BaseModelError):
         schedule.restart_after_base_error(error)
+
+
+def _should_stop(job):
+    return job.storage.open_trial(job.path, job.bases_dir, job.stop_file, job.key).should_stop()

@@ -181,7 +181,7 @@ def test_a_renamed_trial_waits_for_its_former_self_and_takes_its_result(lab):
 
 def test_a_submission_reaches_the_storage_and_mlflow(lab, monkeypatch):
     sent = []
-    schedule = lab.open(storage_sync=SimpleNamespace(with_base_models=sent.extend))
+    schedule = lab.open(with_nodes=SimpleNamespace(share_base_models=sent.extend))
     monkeypatch.setattr(schedule.queue, "send_plan_to_mlflow", lambda: sent.append("plan"))
     assert set(sent) == {job.base for job in schedule.waiting}
     lab.submit(seeds=4)

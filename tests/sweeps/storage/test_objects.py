@@ -14,11 +14,11 @@ from fsspec.implementations.local import LocalFileSystem
 
 from minrl.core.errors import ConfigError, MachineError
 from minrl.records.stop_request import read_stop_request, request_stop
-from minrl.sweeps.storage import objects as module
-from minrl.sweeps.storage import trial as trial_storage
-from minrl.sweeps.storage.objects import BackgroundUploader, ObjectStorage, SyncedFolder
+from minrl.sweeps.storage.objects import bucket as module
+from minrl.sweeps.storage.objects import trial as trial_storage
+from minrl.sweeps.storage.objects.bucket import BackgroundUploader, Bucket, SyncedFolder
+from minrl.sweeps.storage.objects.driver_sync import DriverSync
 from minrl.sweeps.storage.stopping import STOP_FILE
-from minrl.sweeps.storage.sync import StorageSync
 from tests.sweeps.object_store import BUCKET, Store, object_store
 
 
@@ -30,18 +30,18 @@ def store() -> Iterator[Store]:
 
 
 @pytest.fixture
-def in_store(store: Store, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> ObjectStorage:
+def in_store(store: Store, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Bucket:
     """A place in it that no other test has."""
     for name, value in store.surroundings.items():
         monkeypatch.setenv(name, value)
-    return ObjectStorage(f"{BUCKET}/{tmp_path.name}/mine")
+    return Bucket(f"{BUCKET}/{tmp_path.name}/mine")
 
 
 @pytest.fixture(params=["a folder", pytest.param("S3", marks=pytest.mark.long)])
-def storage(request: pytest.FixtureRequest, tmp_path: Path) -> ObjectStorage:
+def storage(request: pytest.FixtureRequest, tmp_path: Path) -> Bucket:
     if request.param == "a folder":
-        return ObjectStorage(f"file://{tmp_path}/storage")
-    found: ObjectStorage = request.getfixturevalue("in_store")
+        return Bucket(f"file://{tmp_path}/storage")
+    found: Bucket = request.getfixturevalue("in_store")
     return found
 
 
@@ -56,12 +56,12 @@ def contents(folder: Path) -> dict[str, str]:
     return {file.relative_to(folder).as_posix(): file.read_text() for file in folder.rglob("*") if file.is_file()}
 
 
-def contents_there(storage: ObjectStorage, name: str, folder: Path) -> dict[str, str]:
+def contents_there(storage: Bucket, name: str, folder: Path) -> dict[str, str]:
     SyncedFolder(storage, name, folder).pull()
     return contents(folder)
 
 
-def test_a_pushed_folder_is_restored_on_another_machine(storage: ObjectStorage, tmp_path: Path) -> None:
+def test_a_pushed_folder_is_restored_on_another_machine(storage: Bucket, tmp_path: Path) -> None:
     here, there = SyncedFolder(storage, "s/t", tmp_path / "a"), SyncedFolder(storage, "s/t", tmp_path / "b")
     write(tmp_path / "a", one="1", checkpoints__step_1__x="old", checkpoints__step_2__x="new")
     here.push()
@@ -81,7 +81,7 @@ def test_a_pushed_folder_is_restored_on_another_machine(storage: ObjectStorage, 
 
 
 def test_a_request_to_stop_one_trial_reaches_its_node(
-    storage: ObjectStorage, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    storage: Bucket, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv(trial_storage.SCRATCH_VARIABLE, str(tmp_path / "node"))
     monkeypatch.setattr(trial_storage, "POLL_INTERVAL_S", 0.0)
@@ -89,23 +89,23 @@ def test_a_request_to_stop_one_trial_reaches_its_node(
     assert trial.wait_until_ready(None)
     assert (trial.should_stop(), read_stop_request(trial.path)) == (False, None)
     request_stop(tmp_path / "mine" / "grpo-seed0", "empty answers")
-    StorageSync(storage, tmp_path / "mine")._upload_stop_requests()
+    DriverSync(storage, tmp_path / "mine")._upload_stop_requests()
     assert (trial.should_stop(), read_stop_request(trial.path)) == (False, "empty answers"), "the sweep continues"
     trial.close()
 
 
 def test_only_what_has_changed_is_sent_or_fetched(
-    storage: ObjectStorage, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    storage: Bucket, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     moved: list[str] = []
     for way in ("upload", "download"):
-        real = getattr(ObjectStorage, way)
+        real = getattr(Bucket, way)
 
-        def told(self: ObjectStorage, *arguments: Path | str, real: object = real) -> None:
+        def told(self: Bucket, *arguments: Path | str, real: object = real) -> None:
             moved.append(next(each for each in arguments if isinstance(each, str)))
             real(self, *arguments)  # type: ignore[operator]
 
-        monkeypatch.setattr(ObjectStorage, way, told)
+        monkeypatch.setattr(Bucket, way, told)
     here, there = SyncedFolder(storage, "t", tmp_path / "a"), SyncedFolder(storage, "t", tmp_path / "b")
     write(tmp_path / "a", **{"trial.json": "1", "status.json": "1", "samples__x": "1", "metrics.jsonl": "1"})
     here.push()
@@ -123,7 +123,7 @@ def test_only_what_has_changed_is_sent_or_fetched(
     assert moved == ["t/status.json"] * 2
 
 
-def test_local_progress_without_the_storage_is_kept(storage: ObjectStorage, tmp_path: Path) -> None:
+def test_local_progress_without_the_storage_is_kept(storage: Bucket, tmp_path: Path) -> None:
     here = SyncedFolder(storage, "t", tmp_path / "a")
     write(tmp_path / "a", one="old", two="old")
     here.push()
@@ -151,10 +151,10 @@ DETAILS = {
 def test_a_file_that_changed_here_later_than_there_stays(
     service: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    storage = ObjectStorage(f"file://{tmp_path}/storage")
+    storage = Bucket(f"file://{tmp_path}/storage")
     storage.write("t/newer", b"old")
     storage.write("t/older", b"new")
-    monkeypatch.setattr(ObjectStorage, "list_objects", lambda *_: dict.fromkeys(("newer", "older"), DETAILS[service]))
+    monkeypatch.setattr(Bucket, "list_objects", lambda *_: dict.fromkeys(("newer", "older"), DETAILS[service]))
     write(tmp_path / "a", newer="new", older="old")
     for name, hours in (("newer", 1), ("older", -1)):
         os.utime(tmp_path / "a" / name, (NOON.timestamp() + 3600 * hours,) * 2)
@@ -169,10 +169,10 @@ def test_denied_access_shows_the_text_of_the_service(tmp_path: Path, monkeypatch
 
     monkeypatch.setattr(LocalFileSystem, "pipe_file", deny)
     with pytest.raises(MachineError, match=r"denied access \(The provided token has expired\.\)"):
-        ObjectStorage(f"file://{tmp_path}/storage").write("x", b"1")
+        Bucket(f"file://{tmp_path}/storage").write("x", b"1")
 
 
-def test_a_folder_is_sent_while_it_is_written_to(storage: ObjectStorage, tmp_path: Path) -> None:
+def test_a_folder_is_sent_while_it_is_written_to(storage: Bucket, tmp_path: Path) -> None:
     keeper = BackgroundUploader(SyncedFolder(storage, "t", tmp_path / "a"), every_s=30)
     for step in range(20):
         write(tmp_path / "a", **{"metrics.jsonl": "x" * step, f"checkpoints/step_{step}": "x"})
@@ -184,7 +184,7 @@ def test_a_folder_is_sent_while_it_is_written_to(storage: ObjectStorage, tmp_pat
     assert storage.list_objects("t").keys() == {"metrics.jsonl", "last"}
 
 
-def test_excluded_files_are_not_synchronised(storage: ObjectStorage, tmp_path: Path) -> None:
+def test_excluded_files_are_not_synchronised(storage: Bucket, tmp_path: Path) -> None:
     write(tmp_path / "a", figures__x="1", _lock="1", y="1")
     (tmp_path / "a" / "_lock").rename(tmp_path / "a" / ".lock")
     SyncedFolder(storage, "t", tmp_path / "a", exclude={"figures"}).push()
@@ -194,7 +194,7 @@ def test_excluded_files_are_not_synchronised(storage: ObjectStorage, tmp_path: P
 @pytest.mark.thorough
 @pytest.mark.long
 def test_requests_are_retried_until_the_server_returns(
-    store: Store, in_store: ObjectStorage, monkeypatch: pytest.MonkeyPatch
+    store: Store, in_store: Bucket, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     tries: list[float] = []
 
@@ -219,7 +219,7 @@ def test_requests_are_retried_until_the_server_returns(
 
 
 @pytest.mark.long
-def test_of_several_machines_one_creates_an_object(in_store: ObjectStorage) -> None:
+def test_of_several_machines_one_creates_an_object(in_store: Bucket) -> None:
     in_store.require_conditional_writes()
     assert [in_store.create("x", content) for content in (b"1", b"2")] == [True, False]
     assert in_store.read("x") == b"1"
@@ -228,27 +228,27 @@ def test_of_several_machines_one_creates_an_object(in_store: ObjectStorage) -> N
 def test_a_storage_whose_package_is_not_there_says_how_to_get_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "adlfs", None)
     with pytest.raises(ConfigError, match=r"--storage abfs://x/y needs adlfs: .*install adlfs"):
-        ObjectStorage("abfs://x/y").temporary_marker().__enter__()
+        Bucket("abfs://x/y").temporary_marker().__enter__()
 
 
 @pytest.mark.long
-def test_an_address_that_cannot_be_written_to_is_rejected_in_a_line(in_store: ObjectStorage, tmp_path: Path) -> None:
+def test_an_address_that_cannot_be_written_to_is_rejected_in_a_line(in_store: Bucket, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     for uri in ("s3://no-such-bucket/x", "nonsense://x", f"file://{tmp_path}/file/x"):
         with (
             pytest.raises(ConfigError, match=f"--storage {uri} cannot be written to") as error,
-            ObjectStorage(uri).temporary_marker(),
+            Bucket(uri).temporary_marker(),
         ):
             pass
         assert "\n" not in str(error.value)
     with in_store.temporary_marker() as address:
         assert address.startswith(f"{in_store.uri}/.minrl-seen")
-    assert not ObjectStorage(BUCKET).list_objects(tmp_path.name)
+    assert not Bucket(BUCKET).list_objects(tmp_path.name)
 
 
 @pytest.mark.parametrize("is_removed", [True, False], ids=["removed", "unreadable"])
 def test_a_folder_that_cannot_be_listed_counts_as_deleted_only_if_it_is(tmp_path, monkeypatch, is_removed) -> None:
-    folder, storage = tmp_path / "trial", ObjectStorage(f"file://{tmp_path}/storage")
+    folder, storage = tmp_path / "trial", Bucket(f"file://{tmp_path}/storage")
     write(folder, checkpoints__step_1__state="old", checkpoints__step_2__state="new")
     synced, scandir = SyncedFolder(storage, "trial", folder), os.scandir
     synced.push()

@@ -18,6 +18,7 @@ from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.sweeps.ray_tune.clusters import checks as cluster
 from minrl.sweeps.ray_tune.clusters.checks import NodeResources, _check_cluster_capacity, _find_node_problem
+from minrl.sweeps.storage.interface import SHARED_DISK
 from tests.sweeps.object_store import BUCKET, object_store
 from tests.sweeps.ray_nodes import SIGNED, head, node
 
@@ -150,7 +151,7 @@ HERE = {"python": "3.11.7", "code_hash": "a", "versions": {"torch": "2.13.0+cpu"
     ],
 )
 def test_node_problems_are_described(changed: Mapping[str, Any], fault: str | None) -> None:
-    told = _find_node_problem({**HERE, "sees": True, **changed}, HERE, "/shared/runs", uses_storage=False)
+    told = _find_node_problem({**HERE, "sees": True, **changed}, HERE, Path("/shared/runs"), SHARED_DISK)
     assert told is None if fault is None else fault in str(told)
 
 

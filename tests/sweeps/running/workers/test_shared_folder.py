@@ -9,9 +9,9 @@ import pytest
 
 from minrl.core.errors import ConfigError
 from minrl.sweeps.running.workers.leases import LeaseManager
-from minrl.sweeps.storage.objects import ObjectStorage, SyncedFolder
+from minrl.sweeps.storage.objects.bucket import Bucket, SyncedFolder
+from minrl.sweeps.storage.objects.folder import ObjectStorageFolder
 from minrl.sweeps.storage.presence import WorkerLiveness, WorkerMonitor, WorkerPresence, list_live_workers, stop_workers
-from minrl.sweeps.storage.shared_folder import ObjectStorageFolder
 from minrl.sweeps.storage.stopping import STOP_FILE, is_sweep_stop_requested
 from tests.sweeps.running.workers.test_leases import trial
 
@@ -21,9 +21,7 @@ Minrl = Callable[..., tuple[int, str]]
 @pytest.fixture
 def on(tmp_path: Path) -> Callable[[str], ObjectStorageFolder]:
     """The sweep's folder as a machine sees it."""
-    return lambda machine: ObjectStorageFolder(
-        tmp_path / machine / "small", ObjectStorage(f"file://{tmp_path}/storage")
-    )
+    return lambda machine: ObjectStorageFolder(tmp_path / machine / "small", Bucket(f"file://{tmp_path}/storage"))
 
 
 def test_workers_see_and_stop_each_other(on: Callable[[str], ObjectStorageFolder]) -> None:
@@ -96,11 +94,11 @@ def test_a_sweep_is_shown_and_stopped_from_any_machine(
     elsewhere = (*storage, "--runs-dir", "elsewhere")
     code, printed = minrl("sweep", str(write_spec()), "--offline")
     assert code == 0, printed
-    SyncedFolder(ObjectStorage(storage[1]), "small", recorded_here / "small").push()
+    SyncedFolder(Bucket(storage[1]), "small", recorded_here / "small").push()
     for watch in ((), ("--watch",)):
         code, printed = minrl("status", "small", *watch, *elsewhere)
         assert (code, "small: 2 done" in printed) == (0, True), printed
-    with WorkerPresence(ObjectStorageFolder(recorded_here / "small", ObjectStorage(storage[1]))):
+    with WorkerPresence(ObjectStorageFolder(recorded_here / "small", Bucket(storage[1]))):
         code, printed = minrl("sweep", str(write_spec()), "--offline", *elsewhere)
         assert (code, "follows submission 2" in printed) == (0, True), printed
         assert minrl("stop", "small", *elsewhere) == (

@@ -1,4 +1,4 @@
-"""Uses object storage in place of a shared runs folder: ``s3://bucket/runs``, or any address that fsspec supports.
+"""Reads and writes objects with fsspec, and keeps a local folder equal to its copy among them.
 
 A trial writes to the disk of its node, and changes are sent after each step. Files are sent in an order that always
 leaves a record in storage from which the trial can resume.
@@ -35,7 +35,7 @@ log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
-class ObjectStorage:
+class Bucket:
     """The objects under `uri`. Names are relative to it, with slashes. Objects appear only when they are complete."""
 
     uri: str
@@ -152,8 +152,8 @@ class ObjectStorage:
 class SyncedFolder:
     """A local folder and its copy in storage under `name`. It skips files and subfolders named in `exclude`."""
 
-    def __init__(self, storage: ObjectStorage, name: str, folder: Path, exclude: Collection[str] = ()) -> None:
-        self._storage = storage
+    def __init__(self, bucket: Bucket, name: str, folder: Path, exclude: Collection[str] = ()) -> None:
+        self._bucket = bucket
         self._name = name
         self._folder = folder
         self._excluded = exclude
@@ -167,7 +167,7 @@ class SyncedFolder:
         deleted = {name: stat for name, stat in self._local_stats.items() if name not in local_stats}
         for name in sorted(changed, key=lambda name: (UPLOAD_ORDER.get(name.rpartition("/")[2], 1), name)):
             try:
-                self._storage.upload(self._folder / name, f"{self._name}/{name}")
+                self._bucket.upload(self._folder / name, f"{self._name}/{name}")
             except FileNotFoundError:
                 if (self._folder / name).exists():  # the bucket does not exist
                     raise
@@ -177,7 +177,7 @@ class SyncedFolder:
                 local_stats = local_stats | deleted
                 deleted = {}
         for name in deleted:
-            self._storage.remove(f"{self._name}/{name}")
+            self._bucket.remove(f"{self._name}/{name}")
         self._local_stats = local_stats
 
     def pull(self, wanted: Callable[[str], bool] = lambda name: True, over_newer: bool = True) -> None:
@@ -186,7 +186,7 @@ class SyncedFolder:
         Without `over_newer`, a file that is newer here is kept, and sent by the next push.
         """
         objects = {
-            name: info for name, info in self._storage.list_objects(self._name).items() if not self._is_excluded(name)
+            name: info for name, info in self._bucket.list_objects(self._name).items() if not self._is_excluded(name)
         }
         versions = {
             name: tuple(info.get(field) for field in VERSION_FIELDS) for name, info in objects.items() if wanted(name)
@@ -199,7 +199,7 @@ class SyncedFolder:
             if not over_newer and file.exists() and file.stat().st_mtime > mtime:
                 continue
             try:
-                self._storage.download(f"{self._name}/{name}", file)
+                self._bucket.download(f"{self._name}/{name}", file)
             except FileNotFoundError:  # removed in the meantime
                 continue
             # Other processes use this time to detect that a trial's owner is dead.
@@ -214,7 +214,7 @@ class SyncedFolder:
 
     def mark_in_sync(self) -> None:
         """Records that the folder and the storage are equal. Call this after a push."""
-        objects = self._storage.list_objects(self._name)
+        objects = self._bucket.list_objects(self._name)
         self._remote_versions = {
             name: tuple(objects[name].get(field) for field in VERSION_FIELDS)
             for name in self._local_stats
