@@ -263,6 +263,9 @@ class _WithoutModels:
     def update(self, *arguments: object) -> Mapping[str, float]:
         return {}
 
+    def token_weights(self) -> Mapping[int, object]:
+        return {}
+
     def weights(self) -> None: ...
 
     def load_weights(self, weights: object) -> None: ...

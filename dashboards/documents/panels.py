@@ -46,6 +46,15 @@ EPISODE_FAULT_PANELS = (
     MetricPanel(keys.EPISODE_TOOL_CRASHES, "Crashes of tools", "in an episode"),
     MetricPanel(keys.EPISODE_TOOL_TIMEOUTS, "Calls that ran out of time", "in an episode"),
 )
+WEIGHT_PANELS = (
+    MetricPanel(keys.WEIGHT_FOR_RIGHT, "Weight for right responses", "sum over an update's tokens"),
+    MetricPanel(keys.WEIGHT_AGAINST_WRONG, "Weight against wrong responses", "sum over an update's tokens"),
+    MetricPanel(keys.WEIGHT_AGAINST_RIGHT, "Weight against right responses", "sum over an update's tokens"),
+    MetricPanel(keys.WEIGHT_FOR_WRONG, "Weight for wrong responses", "sum over an update's tokens"),
+    MetricPanel(keys.WEIGHT_NONE, "Tokens without a gradient", "share of all tokens"),
+    MetricPanel(keys.WEIGHT_BLOCKED, "Tokens that the loss has clipped or masked", "share of those with an advantage"),
+    MetricPanel(keys.WEIGHT_LONG_TO_SHORT, "A token's weight in long and in short responses", "ratio; 1 is no bias"),
+)
 UPDATE_PANELS = (
     GRAD_NORM_PANEL,
     CLIP_FRACTION_PANEL,
@@ -116,6 +125,7 @@ def build_health_sections(logged: Collection[str]) -> list[dict[str, Any]]:
         "Parts of the reward": [
             MetricPanel(key, key.removeprefix(keys.reward_key(keys.PART)), "mean score") for key in parts
         ],
+        "What the loss did": WEIGHT_PANELS,
         "Updates": UPDATE_PANELS,
         "Responses": RESPONSE_PANELS,
         "Episodes": EPISODE_FAULT_PANELS,

@@ -22,7 +22,7 @@ from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 CORRECT = "correct"
 TRAINING = "training"
 BENCHMARK_PREFIX = "benchmark:"  # before the name of an evaluation after training
-PER_TOKEN_COLUMNS = ("logprobs", "entropies", "ref_logprobs")  # one number for each token
+PER_TOKEN_COLUMNS = ("logprobs", "entropies", "ref_logprobs", "weights")  # one number for each token
 NUMBER_COLUMNS = ("reward", "advantage", "advantage_min", "advantage_max", "score", "tokens")
 _IDENTITY_COLUMNS = ("point", "base", "weights", "greedy", "problem_id", "sample_index")
 _DESCRIPTIONS = {SAMPLES_FOLDER: "samples", GROUPS_FOLDER: "training responses"}
@@ -41,9 +41,9 @@ def samples(
     problems: id, prompt, answer, groups. A group has point, before (the base model's result, if known) and responses.
     A response has text, verdict, kept, finish, `NUMBER_COLUMNS`, parts (of the score, by name), and prompt if it has
     another one than its problem. It also has the lists pieces (the text of each token), logprobs, entropies and
-    ref_logprobs (nats), which only the held-out curve fills. An episode also has turns, each with text, forced, tokens
-    (their number), calls and reply. After training, a response has greedy, and a group has base, the responses of its
-    base model.
+    ref_logprobs (nats), which only the held-out curve fills. Training has pieces and token_weights. An episode also has
+    turns, each with text, forced, tokens (their number), calls and reply. After training, a response has greedy, and a
+    group has base, the responses of its base model.
     """
     snapshot = session.get_snapshot()
     folders = _list_source_folders(snapshot)
@@ -158,7 +158,7 @@ def _format_prompt(row: Mapping[Any, Any]) -> str:
 def _serialize_response(row: Mapping[Any, Any]) -> dict[str, Any]:
     """Converts a row from `_round_float_columns` to the page's format."""
     pieces = _sequence_or_empty(row.get("pieces"))
-    token_texts = list(map(str, pieces)) if len(pieces) == len(row.get("logprobs", ())) else []
+    token_texts = list(map(str, pieces)) if len(pieces) == len(row.get("logprobs") or row.get("weights", ())) else []
     turns = _parse_turns(row.get("turns"))
     return {
         "text": row["response"],

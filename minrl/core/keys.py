@@ -28,6 +28,8 @@ SECTIONS = {
     "batch": "What the step trains on. Metrics of a custom advantage function are here, too.",
     "trained": "Samples that were trained on. Variants select different samples: compare them by `rollout/entropy`.",
     "actor": "The policy's updates in this step. Metrics of a custom loss are here, too.",
+    "token_weight": "What the loss did to the tokens. A token's weight is minus the derivative of the loss by its "
+    "log-probability, so a positive one makes it more likely. These exist for every built-in and custom loss.",
     "critic": "With `algorithm.baseline=critic` only. G is the return of a token, V the critic's value.",
     "method": "What a custom step function logs.",
     "sync": "Whether the sampler has the same weights as the trainer. The trial stops if they diverge.",
@@ -162,6 +164,22 @@ ACTOR_DPO_ACCURACY = "actor/dpo_accuracy"
 """DPO: share of pairs with a positive margin before the update; a margin of 0 counts half."""
 ACTOR_DPO_MARGIN = "actor/dpo_margin"
 """DPO: mean margin before the update."""
+
+WEIGHT_FOR_RIGHT = "token_weight/for_right"
+"""Sum of the positive weights of the tokens of correct responses; mean over mini-batches."""
+WEIGHT_AGAINST_RIGHT = "token_weight/against_right"
+"""Size of the sum of their negative weights, which make them less likely."""
+WEIGHT_FOR_WRONG = "token_weight/for_wrong"
+"""Sum of the positive weights of the tokens of all other responses; mean over mini-batches."""
+WEIGHT_AGAINST_WRONG = "token_weight/against_wrong"
+"""Size of the sum of their negative weights."""
+WEIGHT_NONE = "token_weight/no_gradient"
+"""Share of all tokens that have no weight besides that of the KL loss: dropped, clipped, or without an advantage."""
+WEIGHT_BLOCKED = "token_weight/blocked"
+"""The same share among the tokens that have an advantage. This is the share that any loss has clipped or masked."""
+WEIGHT_LONG_TO_SHORT = "token_weight/long_to_short"
+"""A token's weight per unit of advantage in the longer half of the responses, divided by that in the shorter half."""
+WEIGHT_SUMS = (WEIGHT_FOR_RIGHT, WEIGHT_AGAINST_RIGHT, WEIGHT_FOR_WRONG, WEIGHT_AGAINST_WRONG)
 
 CRITIC_EXPLAINED_VARIANCE = "critic/explained_variance"
 """1 - var(G - V) / var(G) over all sampled tokens before any update; 1 is a perfect critic."""

@@ -105,6 +105,9 @@ class Stage:
             keys.ACTOR_RATIO_MIN: 1 / number,
         }
 
+    def token_weights(self):
+        return {}
+
     def weights(self) -> Iterator[tuple[str, Tensor]]:
         yield f"after {len(self.updates)} updates", torch.zeros(1)
 

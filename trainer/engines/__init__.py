@@ -12,6 +12,7 @@ from torch import Tensor
 from minrl.config import AlgorithmConfig
 from minrl.core.rollout import Rollout, Scores, Scoring
 from minrl.trainer.algorithm.mini_batches import MiniBatch
+from minrl.trainer.engines.token_weights import TokenWeights
 
 ShardWriter = Callable[[Path], None]
 
@@ -31,6 +32,9 @@ class Engine(Protocol):
         Sample.index points into `scores`. Raises `DivergedError` if anything is not finite. If it is the loss or a
         gradient, the policy is not changed.
         """
+
+    def token_weights(self) -> Mapping[int, TokenWeights]:
+        """The tokens' weights in the last `update`, by the row of `MiniBatch.samples`. Absent rows have none."""
 
     def gradient(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig) -> dict[str, Tensor]:
         """The gradient that `update` would clip, by the name of each trained parameter. Changes nothing."""

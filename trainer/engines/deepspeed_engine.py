@@ -38,6 +38,7 @@ from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.distributed.messages import OnlyOnRank0
 from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.engines.sharded_checkpoints import join_tensor_shards
+from minrl.trainer.engines.token_weights import TokenWeights
 from minrl.trainer.models.lora import has_adapters, trainable_parameters
 from minrl.trainer.models.lora_files import save_lora_policy
 from minrl.trainer.models.saving import save_model
@@ -77,6 +78,10 @@ class DeepSpeedEngine:
             "shard.update", replace(mini, samples=samples), batch_scores, algorithm, lr
         )
         return metrics[0]
+
+    def token_weights(self) -> Mapping[int, TokenWeights]:
+        shares: list[Mapping[int, TokenWeights]] = self._controller.call("shard.token_weights")
+        return dict(sorted(entry for share in shares for entry in share.items()))
 
     def gradient(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig) -> dict[str, Tensor]:
         raise ConfigError("step.gradient needs the whole gradient in one process: set engine=torch")

@@ -36,6 +36,7 @@ from minrl.trainer.engines.deepspeed_settings import (
 from minrl.trainer.engines.deepspeed_state import ShardState, gathered_parameter, strip_shard_padding
 from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
+from minrl.trainer.engines.token_weights import TokenWeights
 from minrl.trainer.engines.update_metrics import compute_actor_metrics, is_update_finite, merge_loss_totals
 from minrl.trainer.models.attention import get_compute_dtype
 from minrl.trainer.models.linker_path import quote_torch_library_path
@@ -145,6 +146,10 @@ class DeepSpeedShard:
         ):
             raise DivergedError("a weight is not finite")
         return compute_actor_metrics(totals, norm, lr, algorithm)
+
+    def token_weights(self) -> Mapping[int, TokenWeights]:
+        """Those of this rank's share in the last update."""
+        return self._passes.token_weights.read()
 
     def store_gradient(self, mini_batch: MiniBatch, scores: Scores, algorithm: AlgorithmConfig) -> Mapping[str, float]:
         """An `update` that changes no weight, and leaves its clipped gradient as Adam's first moment."""

@@ -33,6 +33,7 @@ from minrl.trainer.algorithm.loss import (
     truncated_importance_weights,
 )
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample, find_rows_with_gradient
+from minrl.trainer.engines.token_weights import TokenWeightRecorder
 from minrl.trainer.engines.update_metrics import merge_loss_totals
 from minrl.trainer.models.attention import get_compute_dtype, uses_packed_sequences, uses_prefix_tree
 from minrl.trainer.models.collate import TokenBatch, collate_for_model
@@ -89,6 +90,7 @@ class MicroBatchRunner:
         self._max_response_length = max_response_length
         self._device = device
         self._autocast = make_autocast(config, device)
+        self.token_weights = TokenWeightRecorder()  # of this rank's share in the last `forward_backward`
 
     @torch.no_grad()
     def score(
@@ -182,6 +184,7 @@ class MicroBatchRunner:
         weights = loss_aggregation_weights(
             mini_batch.kept_lengths, mini_batch.all_lengths, algorithm, self._max_response_length
         )
+        self.token_weights = TokenWeightRecorder(mini_batch.kept_lengths)
         totals = self._totals_of_skipped_samples(mini_batch, weights, scores, algorithm) if self._rank == 0 else {}
         batch_loss = (
             self._compute_mini_batch_loss(policy, mini_batch, weights, scores, algorithm)
@@ -296,9 +299,13 @@ class MicroBatchRunner:
                 policy, batch, self._config.logit_chunk_tokens, entropy_grad=algorithm.entropy_coeff > 0
             )
         custom = None if batch_loss is None else batch_loss.terms(micro_batch.rows, logprobs)
-        return self._loss_from_outputs(
+        loss, sums = self._loss_from_outputs(
             samples, (logprobs, entropies, batch.mask.float()), weights, scores, algorithm, custom
         )
+        if micro_batch.counts:
+            kl_loss = algorithm.kl_loss_coef * sums["kl"] if algorithm.kl_loss_coef else None
+            self.token_weights.watch(micro_batch.rows, logprobs, loss, kl_loss)
+        return loss, {name: value.detach() for name, value in sums.items()}
 
     def _loss_from_outputs(
         self,
@@ -335,9 +342,9 @@ class MicroBatchRunner:
             }
         loss = policy_loss + algorithm.kl_loss_coef * kl_loss - algorithm.entropy_coeff * entropy
         sums = {
-            "policy": policy_loss.detach(),
-            "kl": kl_loss.detach(),
-            "entropy": entropy.detach(),
+            "policy": policy_loss,
+            "kl": kl_loss,
+            "entropy": entropy,
             "old_minus_new": -(terms.log_ratio * mask).sum(),
             "clipped": (terms.clipped * mask).sum(),
             "tokens": mask.sum(),

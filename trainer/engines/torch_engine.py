@@ -25,6 +25,7 @@ from minrl.trainer.algorithm.gae import compute_value_loss
 from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.engines.forward_backward import MicroBatchRunner, make_autocast, num_tokens
 from minrl.trainer.engines.optimizers import CombinedOptimizer
+from minrl.trainer.engines.token_weights import TokenWeights
 from minrl.trainer.engines.update_metrics import compute_actor_metrics, is_update_finite
 from minrl.trainer.engines.weight_average import RunningAverage
 from minrl.trainer.models.collate import collate_rollouts
@@ -93,6 +94,9 @@ class TorchEngine:
         if not _are_weights_finite(self._trainable):
             raise DivergedError("a weight is not finite")
         return {**compute_actor_metrics(totals, norm, lr, algorithm), **critic_metrics}
+
+    def token_weights(self) -> Mapping[int, TokenWeights]:
+        return self._passes.token_weights.read()
 
     def gradient(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig) -> dict[str, Tensor]:
         try:

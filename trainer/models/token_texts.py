@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -21,13 +22,15 @@ def decode_each_token(tokenizer: PreTrainedTokenizerBase, ids: Sequence[int]) ->
     texts: list[str] = []
     start = end = 0  # the tokens already decoded; only the last one is decoded again
     for length in range(1, len(ids) + 1):
-        before, current = (
-            str(tokenizer.decode(ids[start:stop], skip_special_tokens=False, clean_up_tokenization_spaces=False))
-            for stop in (end, length)
-        )
+        before, current = (_decode(tokenizer, tuple(ids[start:stop])) for stop in (end, length))
         if current.endswith(PARTIAL_CHARACTER) and length < len(ids):
             texts.append("")
             continue
         texts.append(current[len(before) :])
         start, end = end, length
     return tuple(texts)
+
+
+@lru_cache(maxsize=2**16)  # most pairs of tokens occur in each step
+def _decode(tokenizer: PreTrainedTokenizerBase, ids: tuple[int, ...]) -> str:
+    return str(tokenizer.decode(list(ids), skip_special_tokens=False, clean_up_tokenization_spaces=False))

@@ -402,6 +402,9 @@ class Step:
                         metrics = drop_unmeasured_metrics(metrics, mini_batch, scores, algorithm, num_updates)
                     update_metrics.append(metrics)
                     tracker.record_update(mini_batch, find_rows_with_gradient(mini_batch.samples, algorithm), metrics)
+                tracker.record_weights(
+                    mini_batch, self._components.engine.token_weights() if mini_batch.samples else {}
+                )
         tracker.planned_updates += num_updates
         return aggregate_update_metrics(update_metrics)
 

@@ -16,6 +16,7 @@ from minrl.records.samples import GroupRow
 from minrl.trainer.algorithm.advantage import GroupAdvantages, TokenAdvantages
 from minrl.trainer.algorithm.kl_reward import compute_kl_penalties
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
+from minrl.trainer.engines.token_weights import TokenWeights
 from minrl.trainer.step.collect import MeasuredSamples, RolloutCollector
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.metric_sample import estimate_entropy_and_kl, list_sample_rows, select_metric_sample
@@ -23,6 +24,7 @@ from minrl.trainer.step.partial_scoring import add_references_for_metrics
 from minrl.trainer.step.response import Response
 from minrl.trainer.step.rollout_metrics import compute_rollout_metrics
 from minrl.trainer.step.step_checks import StepChecker
+from minrl.trainer.step.weight_metrics import WeightSummary
 
 _REDUCERS: Mapping[str, Callable[[Sequence[float]], float]] = {keys.ACTOR_RATIO_MAX: max, keys.ACTOR_RATIO_MIN: min}
 
@@ -47,6 +49,7 @@ class StepTracker:
         self._update_metrics: list[Mapping[str, float]] = []
         # The keys are the identities of the token tuples, which copies of a response share.
         self._trained_samples: dict[int, TrainingSample] = {}
+        self._weights = WeightSummary(collector.saved_groups.is_right)
         self._logged: dict[str, list[float]] = defaultdict(list)
         self._seeds = Counter[str]()
 
@@ -71,6 +74,12 @@ class StepTracker:
         self.trained_tokens += sum(len(mini_batch.samples[row].rollout.response_ids) for row in gradient_rows)
         self.collector.is_sampler_stale = self.collector.has_updated = True
 
+    def record_weights(self, mini_batch: MiniBatch, weights: Mapping[int, TokenWeights]) -> None:
+        """weights: by row. Empty if the mini-batch had no update."""
+        self._weights.add(mini_batch, weights)
+        for row, token_weights in weights.items():
+            self.collector.saved_groups.add_weights(mini_batch.samples[row].rollout, token_weights.values)
+
     def move_resampled_last(self, mini_batch: MiniBatch) -> MiniBatch:
         """Puts the replacements of dynamic sampling last. The order changes only the rounding of the update."""
         if not self.collector.measurable or keys.BATCH_FURTHER_PROMPTS not in self.collector.metrics:
@@ -82,8 +91,9 @@ class StepTracker:
         )
 
     def build_group_rows(self) -> list[GroupRow]:
-        """The responses that the trial saves of this step, with the advantages that they were trained with."""
-        return self.collector.saved_groups.build_rows(self.collector.number, self._trained_samples)
+        """The responses that the trial saves of this step, with their advantages and weights."""
+        tokenizer = None if (frozen := self._components.frozen) is None else frozen.tokenizer
+        return self.collector.saved_groups.build_rows(self.collector.number, self._trained_samples, tokenizer)
 
     def compute_metrics(self) -> dict[str, float]:
         """All metrics except those of time and tokens."""
@@ -96,6 +106,7 @@ class StepTracker:
             **sample_metrics,
             **self.collector.metrics,
             **aggregate_update_metrics(self._update_metrics),
+            **self._weights.compute_metrics(),
             keys.BATCH_EMPTY_UPDATES: float(self.planned_updates - len(self._update_metrics)),
             **{key: sum(values) / len(values) for key, values in self._logged.items() if values},
             **({} if self._config.algorithm.step is None else self._custom_step_metrics()),

@@ -80,7 +80,7 @@ export function show(place) {
       .map((each) => ({ ...each, groups: [...points.keys()].flatMap((id) => each.groups.filter((one) => one.point === id).map(withBefore)) }))
       .filter((each) => each.groups.length && (filters[filter] ?? filters.all)[1](each.groups) && texts(each).some((text) => holds(text, search)))
       .sort((one, other) => rank(one.groups, result) - rank(other.groups, result));
-    token.hidden = Boolean(told.source); // only the held-out curve has numbers for single tokens
+    token.hidden = !told.problems.some((each) => any((one) => one.pieces.length)(each.groups));
     counted.textContent = [told.missing, howMany(found.length, told, search)].filter(Boolean).join(" ");
     const telling = () => found.find((each) => filters.apart[1](each.groups)) ?? found.find((each) => filters.mixed[1](each.groups));
     const chosen = found.find((each) => each.id === problem) ?? telling() ?? found[0];
@@ -126,7 +126,7 @@ function howMany(listed, { problems, heldout, source }, search) {
   const recorded = problems.length;
   const shown = listed === recorded ? `${recorded} problems` : `${listed} of ${recorded} problems${search ? ` contain “${search}”` : ""}`;
   if (isBenchmark({ source })) return `${shown}. Each evaluation saves a few responses to its first problems.`;
-  if (source) return `${shown}. Trials save the first problems of each step.`;
+  if (source) return `${shown}. Trials save a few problems of each step. A token's colour is its weight in the update: blue makes it more likely, and orange less. Each variant has its own scale.`;
   return heldout > recorded ? `${shown}. Responses to ${recorded} of the ${heldout} held-out problems were recorded.` : `${shown}.`;
 }
 
@@ -256,7 +256,8 @@ function column(group, name, told) {
   const [, wanted] = (!isScored(told) && VERDICTS[state().verdict]) || VERDICTS.all;
   const base = isScored(told) ? formatResult(group.before, "score") : `${Math.round(100 * group.before)}%`;
   const result = `${describe(group, told)}${group.before === null ? "" : `, base ${base}`}`;
-  const responses = group.responses.filter(wanted).map((each) => response(each, told));
+  const scale = group.responses.flatMap((each) => each.weights ?? []).reduce((most, weight) => Math.max(most, Math.abs(weight)), 0);
+  const responses = group.responses.filter(wanted).map((each) => response({ ...each, scale }, told));
   return h("section", {}, h("h3", {}, name), h("p", { class: "faint" }, result), h("div", {}, responses));
 }
 
@@ -270,10 +271,14 @@ function advantageOf(each, told) {
   return `advantage ${number(each.advantage, 2)}${range}`;
 }
 
+function weightOf({ weights, kept }) {
+  return kept && weights?.length ? `weight ${exact(average(weights))} a token` : "";
+}
+
 function response(each, told) {
   const parts = Object.entries(each.parts ?? {}).map(([name, value]) => `${name} ${number(value, 2)}`);
   const reward = isBenchmark(told) || (isScored(told) && each.reward === each.score) ? "" : `reward ${exact(each.reward)}`;
-  const facts = [reward, ...parts, advantageOf(each, told), each.tokens && `${each.tokens} tokens`, ENDINGS[each.finish]].filter(Boolean);
+  const facts = [reward, ...parts, advantageOf(each, told), weightOf(each), each.tokens && `${each.tokens} tokens`, ENDINGS[each.finish]].filter(Boolean);
   const grade = isScored(told) ? `score ${exact(each.score)}` : `${SIGNS[each.verdict] ?? "?"} ${each.verdict.replace("_", " ")}`;
   return h(
     "div",
@@ -315,8 +320,16 @@ function tokens(each, first, end) {
     const at = first + place;
     const text = marked(piece, hits, start);
     start += piece.length;
+    if (each.weights?.length) return weightedToken(piece, text, each.weights[at], each.scale);
     return tokenOf(piece, text, each.entropies[at], each.logprobs[at], each.ref_logprobs[at]);
   });
+}
+
+/** The darkest colour means `scale`, the largest weight in the group. */
+function weightedToken(piece, text, weight, scale) {
+  const effect = weight ? `weight ${exact(weight)}, so the update makes it ${weight > 0 ? "more" : "less"} likely` : "no gradient";
+  const style = { "--strength": scale ? Math.abs(weight) / scale : 0 };
+  return h("span", { class: weight > 0 ? "token likelier" : "token rarer", tabIndex: -1, "data-told": `${JSON.stringify(piece)}: ${effect}`, style }, text);
 }
 
 /**

@@ -21,6 +21,7 @@ from minrl.trainer.custom_code.static_analysis import names_used_by_custom_code
 from minrl.trainer.engines import Engine
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.frozen_models import FrozenModels
+from minrl.trainer.engines.token_weights import TokenWeights
 from minrl.trainer.loop import default_step
 from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.step.checked_step import CheckedStep
@@ -259,6 +260,10 @@ class _LossRecordingEngine:
                 raise ConfigError("its loss has a gradient that is not finite")
             loss[index] = loss.get(index, 0) + slopes
         self.losses.append(loss)
+        return {}
+
+    def token_weights(self) -> Mapping[int, TokenWeights]:
+        """Empty, because a preview logs no metrics."""
         return {}
 
     def _find_rollout_index(self, rollout: Rollout) -> int:

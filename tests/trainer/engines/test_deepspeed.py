@@ -168,6 +168,7 @@ def test_an_engine_does_what_the_torch_engine_does(
             learning_rate_zero_changes_no_bit,
             samples_without_a_gradient_change_no_update,
             custom_losses_train_alike,
+            tokens_get_the_same_weights,
             an_average_is_saved_and_replaces_the_weights,
         ):
             engine.load_state(untrained)
@@ -293,6 +294,15 @@ def learning_rate_zero_changes_no_bit(engine: DeepSpeedEngine, base: Path) -> No
     before = weights(engine)
     engine.update(minis()[0], engine.score(ROLLOUTS), config(0, 1).algorithm, lr=0.0)
     assert_close(weights(engine), before, atol=0.0)
+
+
+def tokens_get_the_same_weights(engine: DeepSpeedEngine, base: Path) -> None:
+    engines = engine, plain(base)
+    for each in engines:
+        each.update(minis()[0], each.score(ROLLOUTS), config(0, 1).algorithm, lr=0.0)
+    ours, theirs = ({row: weights.values for row, weights in each.token_weights().items()} for each in engines)
+    assert any(values.any() for values in theirs.values())
+    torch.testing.assert_close(ours, theirs, rtol=1e-3, atol=1e-6)
 
 
 def custom_losses_train_alike(engine: DeepSpeedEngine, base: Path) -> None:

@@ -66,14 +66,33 @@ def test_each_step_saves_four_groups_with_their_advantages(grpo: TrialRecord) ->
 
 
 @pytest.mark.parametrize("algorithm", ["raft", "dapo"])
-def test_variants_save_the_same_problems_and_what_they_drop(algorithm: str, grpo: TrialRecord, train: Train) -> None:
+def test_variants_share_half_of_the_problems_and_save_what_they_drop(
+    algorithm: str, grpo: TrialRecord, train: Train
+) -> None:
     rows = read_groups(train(f"algorithm={algorithm}"))
-    assert list_problems(rows) == list_problems(read_groups(grpo))
+    ours, theirs = list_problems(rows), list_problems(read_groups(grpo))
+    assert (ours[0::4], ours[1::4]) == (theirs[0::4], theirs[1::4])
     assert {row["kept"] for row in rows} == {True, False}
     for row in rows:
         verdicts = {other["verdict"] == "correct" for other in rows if list_problems([other]) == list_problems([row])}
         assert row["kept"] == (row["verdict"] == "correct" if algorithm == "raft" else len(verdicts) == 2)
         assert (row["advantage"] is not None) == row["kept"]
+        assert "".join(row["pieces"]).startswith(row["response"])
+        assert len(row["weights"]) == len(row["pieces"]) == row["tokens"]
+        assert all(weight * (row["advantage"] or 0) >= 0 for weight in row["weights"])
+        assert row["kept"] or not any(row["weights"])
+    assert any(any(row["weights"]) for row in rows)
+
+
+def test_mixed_groups_come_before_the_others(grpo: TrialRecord, train: Train) -> None:
+    rows = read_groups(train("algorithm=grpo", "trainer.record_groups=8"))
+    mixed = [key for key in list_problems(rows) if len({r["reward"] for r in rows if list_problems([r]) == [key]}) > 1]
+    saved = list_problems(read_groups(grpo))
+    for step in (1, 2, 3):
+        shared, chosen = saved[4 * step - 4 : 4 * step - 2], saved[4 * step - 2 : 4 * step]
+        candidates = [key for key in mixed if key[0] == step and key not in shared]
+        assert chosen[: len(candidates)] == candidates[:2]
+    assert mixed
 
 
 def test_saving_changes_neither_the_weights_nor_the_trial(grpo: TrialRecord, train: Train) -> None:
@@ -93,7 +112,11 @@ def test_a_repeated_step_is_saved_once(grpo: TrialRecord, tmp_path: Path, bases_
 
 
 def test_a_step_function_saves_what_it_has_trained_on(train: Train) -> None:
-    rows = read_groups(train("algorithm=grpo", "trainer.steps=1", f"algorithm.step={__name__}:hint_and_shape"))
+    rows = read_groups(
+        train(
+            "algorithm=grpo", "trainer.steps=1", "trainer.record_groups=6", f"algorithm.step={__name__}:hint_and_shape"
+        )
+    )
     hinted, shaped, left_out = rows[:5], rows[5:9], rows[9:13]
     assert [row["prompt"].startswith(" ") for row in hinted] == [False] * 4 + [True]
     assert all(row["reward"] == 7 + (row["verdict"] == "correct") for row in hinted)
@@ -107,4 +130,4 @@ def test_other_problems_replace_those_that_a_step_skips(grpo: TrialRecord, train
     record = train("algorithm=grpo", "trainer.steps=1", f"algorithm.step={__name__}:skip_two_problems")
     problems = list_problems(read_groups(record))
     assert len(problems) == 4
-    assert problems[:2] == list_problems(read_groups(grpo))[2:4]
+    assert not set(problems) & set(list_problems(read_groups(grpo))[:2])

@@ -51,7 +51,7 @@ from minrl.trainer.trial.forecast.transfers import (
 METRICS_BYTES = 25e3  # of a step: its line, and MLflow's rows with their index
 SAMPLES_BYTES = 15e3  # of an evaluation's files, with MLflow's copies
 BYTES_PER_SAVED_TOKEN = 12  # of a saved response, per token
-GROUPS_BYTES, BYTES_PER_GROUP_TOKEN = 4096, 1.5  # of a step's training responses: the file, and its compressed text
+GROUPS_BYTES, BYTES_PER_GROUP_TOKEN = 4608, 6.0  # of a step's training responses: the file; its text and weights
 # Bytes per second: from the GPU to the host, and to a local disk or a fast shared one.
 COPY_BYTES_PER_S, WRITE_BYTES_PER_S = (5e9, 1e9)
 
