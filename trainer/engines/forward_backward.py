@@ -298,6 +298,7 @@ class MicroBatchRunner:
             logprobs, entropies = self._forward(
                 policy, batch, self._config.logit_chunk_tokens, entropy_grad=algorithm.entropy_coeff > 0
             )
+        logprobs = logprobs.view_as(logprobs)  # DeepSpeed takes any derivative by its own output for a backward pass
         custom = None if batch_loss is None else batch_loss.terms(micro_batch.rows, logprobs)
         loss, sums = self._loss_from_outputs(
             samples, (logprobs, entropies, batch.mask.float()), weights, scores, algorithm, custom
