@@ -40,6 +40,7 @@ from minrl.analysis.figures.scores import draw_score_bars, scores_skip_reason
 from minrl.analysis.figures.sensitivity import draw_setting_sensitivity, sensitivity_skip_reason
 from minrl.analysis.figures.spaghetti import draw_seed_curves
 from minrl.analysis.figures.spread import draw_seed_spread, seed_spread_skip_reason
+from minrl.analysis.figures.token_weights import draw_token_weights
 from minrl.analysis.figures.updates import draw_saved_explanation, updates_skip_reason
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.x_axis import XAxis
@@ -61,6 +62,7 @@ METRIC_KEYS = (
     "base_final/*/pass_at_*",
     "rollout/*",
     "group/*",
+    "token_weight/*",
     "perf/*",
     "val/*/average_at_*",
     "val/*/pass_at_*",
@@ -89,6 +91,7 @@ FIGURES: Mapping[str, CurveFigure] = {
     "ablation": CurveFigure(draw_ablation_curves, FigureRequirements((keys.REWARD_ACCURACY,))),
     "overlay": CurveFigure(draw_dual_axis_overlay, overlay_skip_reason),
     "group_composition": CurveFigure(draw_group_composition, FigureRequirements(("group/*",), verdicts=True)),
+    "token_weights": CurveFigure(draw_token_weights, FigureRequirements(("token_weight/*",), verdicts=True)),
     "seed_curves": CurveFigure(draw_seed_curves, FigureRequirements((keys.REWARD_ACCURACY,))),
     "seed_spread": CurveFigure(draw_seed_spread, seed_spread_skip_reason),
     "paper_figure_1": CurveFigure(
@@ -146,6 +149,8 @@ def is_figure_applicable(name: str, runs: Runs) -> bool:
         return False
     if name == "updates":
         return updates_skip_reason(runs) is None
+    if name == "token_weights":
+        return keys.WEIGHT_NONE in runs.logged
     if runs.has_standard_metrics:
         return name != "scores"
     if name in ("result", "scores", "sensitivity", "difficulty"):

@@ -13,6 +13,7 @@ from minrl.analysis.figures.panels import (
     make_held_out_panel,
     select_comparison_panels,
 )
+from minrl.analysis.figures.token_weights import WEIGHT_PANELS
 from minrl.analysis.measures.benchmarks import find_benchmark_metrics
 from minrl.analysis.measures.endpoints import METRIC_PREFIX, PASS_PREFIX, choose_runs_measure, get_endpoint
 from minrl.analysis.runs import Runs
@@ -45,15 +46,6 @@ EPISODE_FAULT_PANELS = (
     MetricPanel(keys.EPISODE_REJECTED_CALLS, "Calls that a tool rejected", "in an episode"),
     MetricPanel(keys.EPISODE_TOOL_CRASHES, "Crashes of tools", "in an episode"),
     MetricPanel(keys.EPISODE_TOOL_TIMEOUTS, "Calls that ran out of time", "in an episode"),
-)
-WEIGHT_PANELS = (
-    MetricPanel(keys.WEIGHT_FOR_RIGHT, "Weight for right responses", "sum over an update's tokens"),
-    MetricPanel(keys.WEIGHT_AGAINST_WRONG, "Weight against wrong responses", "sum over an update's tokens"),
-    MetricPanel(keys.WEIGHT_AGAINST_RIGHT, "Weight against right responses", "sum over an update's tokens"),
-    MetricPanel(keys.WEIGHT_FOR_WRONG, "Weight for wrong responses", "sum over an update's tokens"),
-    MetricPanel(keys.WEIGHT_NONE, "Tokens without a gradient", "share of all tokens"),
-    MetricPanel(keys.WEIGHT_BLOCKED, "Tokens that the loss has clipped or masked", "share of those with an advantage"),
-    MetricPanel(keys.WEIGHT_LONG_TO_SHORT, "A token's weight in long and in short responses", "ratio; 1 is no bias"),
 )
 UPDATE_PANELS = (
     GRAD_NORM_PANEL,

@@ -22,7 +22,7 @@ from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 CORRECT = "correct"
 TRAINING = "training"
 BENCHMARK_PREFIX = "benchmark:"  # before the name of an evaluation after training
-PER_TOKEN_COLUMNS = ("logprobs", "entropies", "ref_logprobs", "weights")  # one number for each token
+PER_TOKEN_COLUMNS = ("logprobs", "entropies", "ref_logprobs", "token_weights")  # one number for each token
 NUMBER_COLUMNS = ("reward", "advantage", "advantage_min", "advantage_max", "score", "tokens")
 _IDENTITY_COLUMNS = ("point", "base", "weights", "greedy", "problem_id", "sample_index")
 _DESCRIPTIONS = {SAMPLES_FOLDER: "samples", GROUPS_FOLDER: "training responses"}
@@ -158,7 +158,9 @@ def _format_prompt(row: Mapping[Any, Any]) -> str:
 def _serialize_response(row: Mapping[Any, Any]) -> dict[str, Any]:
     """Converts a row from `_round_float_columns` to the page's format."""
     pieces = _sequence_or_empty(row.get("pieces"))
-    token_texts = list(map(str, pieces)) if len(pieces) == len(row.get("logprobs") or row.get("weights", ())) else []
+    token_texts = (
+        list(map(str, pieces)) if len(pieces) == len(row.get("logprobs") or row.get("token_weights", ())) else []
+    )
     turns = _parse_turns(row.get("turns"))
     return {
         "text": row["response"],

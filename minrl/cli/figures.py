@@ -87,6 +87,8 @@ def figures_command(
 
     group_composition: shares of groups that are all wrong, mixed and all correct.
 
+    token_weights: what the loss did to the tokens of right and wrong responses.
+
     paper_figure_1 to 4: in the form of arXiv 2504.11343, with its curves.
 
     updates: which responses do the work, after `minrl explain`.

@@ -64,8 +64,8 @@ class GroupRow:
     - `kept`: whether an update has trained on it. Otherwise it has no advantages.
     - `advantage`, `advantage_min`, `advantage_max`: the mean and the extremes over its tokens, in its last update
     - `tokens`: the number of its sampled tokens
-    - `weights`: each token's weight in the step's updates (`trainer.engines.token_weights`). Files of earlier versions
-      lack these and `pieces`.
+    - `token_weights`: each token's weight in the step's updates (`trainer.engines.token_weights`). Files of earlier
+      versions lack these and `pieces`.
     """
 
     step: int
@@ -83,7 +83,7 @@ class GroupRow:
     tokens: int
     finish_reason: str
     score: float | None = None
-    weights: tuple[float, ...] = ()
+    token_weights: tuple[float, ...] = ()
     pieces: tuple[str, ...] = ()
     parts: Mapping[str, float] = field(default_factory=dict)
     earlier_messages: str | None = None
@@ -153,7 +153,7 @@ GROUP_SCHEMA = pa.schema(
         ("advantage_min", pa.float32()),
         ("advantage_max", pa.float32()),
         ("tokens", pa.int32()),
-        ("weights", pa.list_(pa.float32())),
+        ("token_weights", pa.list_(pa.float32())),
         SCHEMA.field("pieces"),
     ]
 )

@@ -32,6 +32,7 @@ TRIALS = {  # variants x axis values x seeds
     "table1": 7 * 1 * 10,
     "families": 5 * 2 * 10,
     "real_model": 5 * 1 * 2,
+    "token_weights": 9 * 1 * 2,
     "word_problems": 5 * 1 * 10,
     "out_of_reach": 5 * 5 * 8,
     "hard_word_problems": 8 * 1 * 6,

@@ -106,7 +106,9 @@ def _build_row(
         tokens=len(rollout.response_ids),
         finish_reason=rollout.finish_reason,
         score=response.score,
-        weights=(0.0,) * len(rollout.response_ids) if response.weights is None else tuple(response.weights.tolist()),
+        token_weights=(0.0,) * len(rollout.response_ids)
+        if response.weights is None
+        else tuple(response.weights.tolist()),
         pieces=() if tokenizer is None else decode_each_token(tokenizer, rollout.response_ids),
         parts=response.parts,
         earlier_messages=earlier_messages_json(problem),

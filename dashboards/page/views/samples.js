@@ -256,7 +256,7 @@ function column(group, name, told) {
   const [, wanted] = (!isScored(told) && VERDICTS[state().verdict]) || VERDICTS.all;
   const base = isScored(told) ? formatResult(group.before, "score") : `${Math.round(100 * group.before)}%`;
   const result = `${describe(group, told)}${group.before === null ? "" : `, base ${base}`}`;
-  const scale = group.responses.flatMap((each) => each.weights ?? []).reduce((most, weight) => Math.max(most, Math.abs(weight)), 0);
+  const scale = group.responses.flatMap((each) => each.token_weights ?? []).reduce((most, weight) => Math.max(most, Math.abs(weight)), 0);
   const responses = group.responses.filter(wanted).map((each) => response({ ...each, scale }, told));
   return h("section", {}, h("h3", {}, name), h("p", { class: "faint" }, result), h("div", {}, responses));
 }
@@ -271,7 +271,7 @@ function advantageOf(each, told) {
   return `advantage ${number(each.advantage, 2)}${range}`;
 }
 
-function weightOf({ weights, kept }) {
+function weightOf({ token_weights: weights, kept }) {
   return kept && weights?.length ? `weight ${exact(average(weights))} a token` : "";
 }
 
@@ -320,7 +320,7 @@ function tokens(each, first, end) {
     const at = first + place;
     const text = marked(piece, hits, start);
     start += piece.length;
-    if (each.weights?.length) return weightedToken(piece, text, each.weights[at], each.scale);
+    if (each.token_weights?.length) return weightedToken(piece, text, each.token_weights[at], each.scale);
     return tokenOf(piece, text, each.entropies[at], each.logprobs[at], each.ref_logprobs[at]);
   });
 }

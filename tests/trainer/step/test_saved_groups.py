@@ -78,10 +78,10 @@ def test_variants_share_half_of_the_problems_and_save_what_they_drop(
         assert row["kept"] == (row["verdict"] == "correct" if algorithm == "raft" else len(verdicts) == 2)
         assert (row["advantage"] is not None) == row["kept"]
         assert "".join(row["pieces"]).startswith(row["response"])
-        assert len(row["weights"]) == len(row["pieces"]) == row["tokens"]
-        assert all(weight * (row["advantage"] or 0) >= 0 for weight in row["weights"])
-        assert row["kept"] or not any(row["weights"])
-    assert any(any(row["weights"]) for row in rows)
+        assert len(row["token_weights"]) == len(row["pieces"]) == row["tokens"]
+        assert all(weight * (row["advantage"] or 0) >= 0 for weight in row["token_weights"])
+        assert row["kept"] or not any(row["token_weights"])
+    assert any(any(row["token_weights"]) for row in rows)
 
 
 def test_mixed_groups_come_before_the_others(grpo: TrialRecord, train: Train) -> None:

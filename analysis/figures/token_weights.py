@@ -1,0 +1,24 @@
+"""Draws what each variant's loss did to the tokens."""
+
+from minrl.analysis.figures.canvas import Drawing, FigureHeading
+from minrl.analysis.figures.panels import MetricPanel, draw_curve_panels
+from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.runs import Runs
+from minrl.core import keys
+
+WEIGHT_PANELS = (
+    MetricPanel(keys.WEIGHT_FOR_RIGHT, "Weight for right responses", "sum in an update"),
+    MetricPanel(keys.WEIGHT_AGAINST_WRONG, "Weight against wrong responses", "sum in an update"),
+    MetricPanel(keys.WEIGHT_AGAINST_RIGHT, "Weight against right responses", "sum in an update"),
+    MetricPanel(keys.WEIGHT_FOR_WRONG, "Weight for wrong responses", "sum in an update"),
+    MetricPanel(keys.WEIGHT_NONE, "Tokens without a gradient", "share of all tokens"),
+    MetricPanel(keys.WEIGHT_BLOCKED, "Clipped or masked tokens", "share with an advantage"),
+    MetricPanel(keys.WEIGHT_LONG_TO_SHORT, "Long / short responses", "ratio of a token's weight"),
+)
+_DEFINITION = "A token's weight is minus the derivative of the loss by its log-probability"
+
+
+def draw_token_weights(runs: Runs, x: XAxis) -> Drawing:
+    panels = [panel for panel in WEIGHT_PANELS if panel.key in runs.logged]
+    heading = FigureHeading("What the loss did", "The update makes tokens with a weight for them more likely")
+    return draw_curve_panels("token_weights", runs, x, panels, 2, [_DEFINITION], heading)
