@@ -10,7 +10,7 @@ import random
 import socket
 import sys
 import time
-from contextlib import nullcontext
+from contextlib import closing, contextmanager, nullcontext
 from unittest.mock import patch
 
 import yaml
@@ -77,14 +77,24 @@ class Study:
         }
         (self.folder / "week.yaml").write_text(yaml.safe_dump(content))
 
-    def minrl(self, *arguments, codes=(0,)):
-        """Runs a command. Like another process, it shares no custom code with a running trial."""
-        sys.modules.pop("ideas", None)
+    @contextmanager
+    def as_new_process(self):
+        """Like another process, the block shares no custom code with a running trial."""
+        self.forget_modules()
         clear_hash_caches()
         finders = [finder for finder in sys.meta_path if not isinstance(finder, CopyImporter)]
         with read_from_copy({}), patch("sys.meta_path", finders), patch("minrl.core.copy_importer._importers", []):
-            done = run_minrl(arguments, self.folder, self.environment)
+            try:
+                yield
+            finally:
+                self.forget_modules()
+
+    def forget_modules(self):
         sys.modules.pop("ideas", None)
+
+    def minrl(self, *arguments, codes=(0,)):
+        with self.as_new_process():
+            done = run_minrl(arguments, self.folder, self.environment)
         assert done.returncode in codes, done.stdout + done.stderr
         return done.stdout + ("" if "--json" in arguments else done.stderr)
 
@@ -108,21 +118,31 @@ class Study:
 
         self.between_steps = act
 
+    def step_through(self, job):
+        """Yields between the job's steps. Returns its error, or None."""
+        runner = TrialRunner(job)
+        try:
+            while not (result := runner.step()):
+                self.between_steps(job)
+                yield
+        except Killed:
+            status = TrialRecord(job.path).status()
+            runner.close()
+            TrialRecord(job.path).write_status(status)
+            raise
+        finally:
+            runner.close()
+        return result.get(ERROR_KEY)
+
     def _run_jobs(self, schedule, on_tick):
         def work(job):
-            runner = TrialRunner(job)
-            try:
-                while not (result := runner.step()):
-                    self.between_steps(job)
+            with closing(self.step_through(job)) as steps:
+                while True:
+                    try:
+                        next(steps)
+                    except StopIteration as end:
+                        return end.value
                     on_tick()
-            except Killed:
-                status = TrialRecord(job.path).status()
-                runner.close()
-                TrialRecord(job.path).write_status(status)
-                raise
-            finally:
-                runner.close()
-            return result.get(ERROR_KEY)
 
         self.is_running = True
         try:

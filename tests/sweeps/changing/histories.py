@@ -4,11 +4,13 @@ A score follows from the seed and from all that a trial reads: a shared setting,
 function, an imported module, and a data file that git ignores. `ProjectState` is the model of these files.
 """
 
+import itertools
 import json
 import random
 import subprocess
 import sys
 from contextlib import suppress
+from copy import copy
 from dataclasses import dataclass, replace
 
 import yaml
@@ -17,6 +19,7 @@ from minrl.records.directory import MetricLine
 from minrl.records.reevaluation import write_final_metrics
 from minrl.trainer.custom_code.loading import import_custom_object
 from tests.sweeps.changing.cheap_trainer import Killed, Study
+from tests.sweeps.changing.ways_to_start import WAYS_TO_START, by_sweep
 
 # Names that look like those of secrets, outputs, notes, standard modules, or each other.
 PARAMETERS = ("token_mask", "pass_rate", "dataset_key", "secret_word", "mode")
@@ -138,14 +141,10 @@ class EditedProject(Study):
             },
         }
 
-    def minrl(self, *arguments, codes=(0,)):
-        try:
-            return super().minrl(*arguments, codes=codes)
-        finally:
-            self._forget_modules()
-
-    def submit(self, *options, codes=(0,)):
-        return super().submit("--allow-command", *options, codes=codes)
+    def submit(self, *options, codes=(0,), way=by_sweep):
+        """way: one of `WAYS_TO_START`."""
+        self.save()
+        return way(self, "--allow-command", *options, codes=codes)
 
     def take_step(self, config, path, step):
         function = import_custom_object("algorithm.step", config.algorithm.step, "function")
@@ -161,11 +160,10 @@ class EditedProject(Study):
         write_final_metrics(record, MetricLine(2, 0, metrics), size.to_dict())
 
     def _train(self, *arguments, **options):
-        self._forget_modules()
+        self.forget_modules()
         yield from super()._train(*arguments, **options)
 
-    @staticmethod
-    def _forget_modules():
+    def forget_modules(self):
         """Each command and each trial has a new process."""
         for name in (MODULE, HELPER):
             sys.modules.pop(name.removesuffix(".py"), None)
@@ -180,6 +178,14 @@ class User:
     def __init__(self, project, generator):
         self.project, self.random = project, generator
         self.states = [project.state]
+        self._ways = itertools.cycle(copy(generator).sample(WAYS_TO_START, len(WAYS_TO_START)))
+
+    def submit(self, *options, codes=(0,)):
+        """Starts the sweep in the next way. Four submissions use all ways."""
+        way = next(self._ways)
+        printed = self.project.submit(*options, codes=codes, way=way)
+        print(way.__name__, printed)
+        return printed
 
     def edit(self, kind=None):
         project, state, choose = self.project, self.project.state, self.random.choice
@@ -233,5 +239,5 @@ class User:
         ways = [lambda: project.minrl("stop", "week"), *[kill] * (not project.has_custom_trainer)]
         project.once(self.random.choice(ways))
         with suppress(Killed):
-            print("interrupted:", project.submit(codes=(0, 143)))
+            self.submit(codes=(0, 143))
         project.between_steps = lambda job: None

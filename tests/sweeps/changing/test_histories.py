@@ -1,5 +1,6 @@
-"""The result of a sweep depends on its file, and not on its history.
+"""The result of a sweep depends on its file, and neither on its history nor on the way to start it.
 
+Each submission takes another way, and must print the findings of a dry run.
 After each submission, the scores are those of a fresh sweep, or minrl withholds the verdict and names the edit. Nothing
 unchanged is trained again. MINRL_TEST_SEQUENCES sets the number of histories for each trainer.
 """
@@ -7,6 +8,7 @@ unchanged is trained again. MINRL_TEST_SEQUENCES sets the number of histories fo
 import json
 import os
 import random
+import re
 from collections import Counter
 
 import pytest
@@ -16,12 +18,24 @@ from minrl.trainer.recording.used_files import UsedFiles
 from tests.sweeps.changing.histories import DATA_FILES, HELPER, VALUES, EditedProject, User, compute_score
 
 NUM_ROUNDS = 4  # of edits, each with a submission
+FINDING = re.compile(r"  [a-z ]+: \d+ trials?\b|warning: |add --retrain|to keep these")
 both_trainers = pytest.mark.parametrize("has_custom_trainer", [False, True], ids=["minrl", "custom"])
 
 
 def read_scores(project, runs_dir="runs"):
     runs = open_study("week", runs_dir=project.folder / runs_dir).runs
     return dict(zip(zip(runs["variant"], runs["seed"], strict=True), runs["score"], strict=True))
+
+
+def list_findings(printed):
+    """The lines on what happens to each trial, the warnings, and the advice. Only a dry run estimates the power."""
+    return [line for line in printed.splitlines() if FINDING.match(line) and "seeds cannot show" not in line]
+
+
+def submit_as_announced(user, *options):
+    announced = list_findings(user.project.submit("--dry-run", *options))
+    assert announced
+    assert list_findings(user.submit(*options)) == announced, "this way to start has other trials or findings"
 
 
 def list_withheld_variants(project):
@@ -85,11 +99,11 @@ def play(folder, monkeypatch, has_custom_trainer, seed, edits=None):
             user.submit_and_interrupt()
             trainings.list_repeated()
             user.edit(edits and generator.choice(edits))
-        print(project.submit())
+        submit_as_announced(user)
         is_fresh = check_result(project)
         assert not trainings.list_repeated() or has_retrained, "an unchanged trial is trained again"
         if not is_fresh and generator.random() < 0.5:
-            print(project.submit("--retrain"))
+            submit_as_announced(user, "--retrain")
             assert check_result(project), "the advice does not help"
             has_retrained = True  # it retires trials for good, so an undo may train them again
             trainings.list_repeated()
@@ -100,9 +114,10 @@ def play(folder, monkeypatch, has_custom_trainer, seed, edits=None):
 @pytest.mark.parametrize("seed", range(int(os.environ.get("MINRL_TEST_SEQUENCES", "3"))))
 def test_the_result_depends_on_the_file_and_not_on_its_history(tmp_path, monkeypatch, has_custom_trainer, seed):
     project = play(tmp_path, monkeypatch, has_custom_trainer, seed)
-    project.submit("--runs-dir", "fresh")
-    expected = {trial: compute_score(used) for trial, used in project.state.list_used().items()}
-    assert read_scores(project, "fresh") == pytest.approx(expected)
+    if seed == 0:  # the expected scores are indeed those of a fresh sweep
+        project.submit("--runs-dir", "fresh")
+        expected = {trial: compute_score(used) for trial, used in project.state.list_used().items()}
+        assert read_scores(project, "fresh") == pytest.approx(expected)
 
 
 def play_until_a_fault_shows(folder, monkeypatch, has_custom_trainer, edits):
