@@ -21,6 +21,7 @@ from minrl.core.terminal import escape_unprintable, open_console
 from minrl.core.values import pluralize
 from minrl.extras.rehearsal.results import Rehearsal
 from minrl.records.plan import find_plan_file
+from minrl.records.submissions import SubmissionRecord, get_submission_file, is_own_submission
 from minrl.records.tracking.store import choose_store_for_training
 from minrl.sweeps.file.changes import (
     ALL_TRIALS,
@@ -44,7 +45,6 @@ from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.edits import ACCEPT_EDIT
 from minrl.sweeps.planning.plan_changes import format_changes
 from minrl.sweeps.planning.retraining import RETRAIN
-from minrl.sweeps.planning.submissions import SubmissionRecord, get_submission_file, is_own_submission
 from minrl.sweeps.planning.submitted_sweep import (
     choose_job_submission,
     enter_submitted_folders,

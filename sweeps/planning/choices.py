@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from minrl.records.submissions import SubmissionRecord
 from minrl.sweeps.file.changes import ALL_TRIALS, TrialSelection
-from minrl.sweeps.planning.submissions import SubmissionRecord
 
 
 @dataclass(frozen=True)

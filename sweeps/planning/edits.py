@@ -33,10 +33,10 @@ from minrl.records.origin_differences import (
     select_used_caches,
 )
 from minrl.records.plan import EMPTY_PLAN, Plan
+from minrl.records.submissions import load_code
 from minrl.sweeps.planning.code import list_code_files, use_kept_code
 from minrl.sweeps.planning.history import SweepHistory
 from minrl.sweeps.planning.ledger import list_trial_folders
-from minrl.sweeps.planning.submissions import load_code
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.planning.unseen_edits import list_new_shards, list_stale_caches
 from minrl.sweeps.trainers.custom.command_files import list_command_files, list_command_paths

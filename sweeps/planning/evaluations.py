@@ -18,13 +18,13 @@ from minrl.core.values import pluralize
 from minrl.records.directory import TrialRecord
 from minrl.records.plan import EMPTY_PLAN, read_plan
 from minrl.records.reevaluation import list_missing_evaluations, read_named_eval_settings
+from minrl.records.submissions import get_submission_file, is_own_submission
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.code import use_kept_code
 from minrl.sweeps.planning.history import SweepHistory
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
 from minrl.sweeps.planning.plan_changes import format_trial_names
-from minrl.sweeps.planning.submissions import get_submission_file, is_own_submission
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.evaluation.named import FINAL_SETTINGS, NamedEvaluation, apply_evaluation_settings, list_task_modules

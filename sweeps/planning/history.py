@@ -12,6 +12,7 @@ from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.records.environment import TrialEnvironment
 from minrl.records.hidden_edits import find_hidden_edits
 from minrl.records.plan import EMPTY_PLAN, Plan, read_plan
+from minrl.records.submissions import SubmissionRecord, read_submissions
 from minrl.sweeps.planning.ledger import list_trial_folders
 from minrl.sweeps.planning.plan_settings import (
     make_cell_key,
@@ -20,7 +21,6 @@ from minrl.sweeps.planning.plan_settings import (
     read_planned_inputs,
     with_seeds,
 )
-from minrl.sweeps.planning.submissions import SubmissionRecord, read_submissions
 
 
 @dataclass(frozen=True)

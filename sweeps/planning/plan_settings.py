@@ -8,7 +8,7 @@ from typing import Any
 from minrl.config import TrialConfig
 from minrl.config.compose import config_from_dict, config_to_dict
 from minrl.records.plan import Plan, PlanSettings
-from minrl.sweeps.planning.submissions import SubmissionRecord
+from minrl.records.submissions import SubmissionRecord
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.trainers.interface import Trainer
 from minrl.sweeps.trainers.registry import BUILT_IN, get_trial_trainer

@@ -23,10 +23,10 @@ from minrl.core.masking import mask_secrets
 from minrl.core.values import format_scalar
 from minrl.records.file_changes import FileChanges, read_watched_files
 from minrl.records.origin import read_origin
+from minrl.records.submissions import load_code
 from minrl.sweeps.planning.code import list_copied_files, use_kept_code
 from minrl.sweeps.planning.edits import ProjectEdits
 from minrl.sweeps.planning.history import StoredTrial
-from minrl.sweeps.planning.submissions import load_code
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.trainers.custom.command_files import (
     LABEL_INPUT,

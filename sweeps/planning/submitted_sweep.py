@@ -11,10 +11,16 @@ from minrl.config import TrialConfig
 from minrl.config.trunks import ForkPlan, list_trunks_recursively
 from minrl.core.code_copy import CodeCopy, differs_from_file, read_from_copy
 from minrl.core.errors import ConfigError, DamagedError
-from minrl.core.keys import EVALUATIONS
 from minrl.core.seeds import parse_seeds
 from minrl.records.directory import TrialIdentity
-from minrl.records.plan import EMPTY_PLAN, Scheduling
+from minrl.records.plan import EMPTY_PLAN, Scheduling, list_submission_files
+from minrl.records.submissions import (
+    SubmissionRecord,
+    get_submission_file,
+    is_own_submission,
+    load_code,
+    read_submission,
+)
 from minrl.sweeps.file.changes import ALL_TRIALS, NO_CHANGES, SweepChanges, TrialSelection, select_variants
 from minrl.sweeps.file.spec import SweepSpec, list_built_in_files, load_spec
 from minrl.sweeps.grid.sweep_grid import SPECS_DIR, find_code_folder
@@ -22,14 +28,6 @@ from minrl.sweeps.grid.values import parse_tuning_record
 from minrl.sweeps.planning.evaluations import list_evaluated_configs, read_planned_evaluations
 from minrl.sweeps.planning.kept_code import list_unallowed_files
 from minrl.sweeps.planning.plan_settings import read_planned_configs, read_planned_inputs, with_seeds
-from minrl.sweeps.planning.submissions import (
-    SubmissionRecord,
-    get_submission_file,
-    is_own_submission,
-    list_submission_files,
-    load_code,
-    read_submission,
-)
 from minrl.sweeps.planning.trials import PlannedTrial, read_plan
 from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.custom_code.loading import set_code_search_folder
@@ -183,7 +181,7 @@ def load_submitted_trials(record: SubmissionRecord, sweep_dir: Path, folder: Pat
             forks=ForkPlan(tuple(own_forks), tuple((label, tuple(steps)) for label, steps in other_forks)),
             code=copies[repr(submitted.code)],
             origin=submitted.origin,
-            evaluations=tuple(evaluations[evaluation] for evaluation in entry.get(EVALUATIONS, ())),
+            evaluations=tuple(evaluations[evaluation] for evaluation in entry.get("evaluations", ())),
             inputs=read_planned_inputs(record.plan, name, record),
             submitted_directory=name,
         )

@@ -9,9 +9,9 @@ from minrl.core.commands import format_cli_command
 from minrl.core.errors import DamagedError
 from minrl.core.terminal import escape_unprintable
 from minrl.records.plan import EMPTY_PLAN, read_plan
+from minrl.records.submissions import get_submission_file, read_submission
 from minrl.sweeps.file.spec import list_built_in_sweeps
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_ledger
-from minrl.sweeps.planning.submissions import get_submission_file, read_submission
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import list_job_scripts
 

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 
+from minrl.records.submissions import SubmissionRecord
 from minrl.sweeps.planning.ledger import read_ledger
-from minrl.sweeps.planning.submissions import SubmissionRecord
 from minrl.sweeps.progress.conclusion import mark_failed_if_error
 from minrl.sweeps.progress.logs import SweepLog
 from minrl.sweeps.ray_tune.scheduling import JobSchedule

@@ -12,9 +12,9 @@ from minrl.core.commands import format_cli_command
 from minrl.core.slurm import SlurmError
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
+from minrl.records.submissions import SubmissionRecord
 from minrl.sweeps.file.changes import TrialSelection
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialState, read_ledger
-from minrl.sweeps.planning.submissions import SubmissionRecord
 from minrl.sweeps.progress.resume_hint import describe_how_to_resume
 from minrl.sweeps.running.display import print_expected_time
 from minrl.sweeps.running.killed_jobs import correct_killed_trials, list_surviving_runners

@@ -25,10 +25,10 @@ from minrl.records.reevaluation import list_missing_evaluations
 from minrl.records.repair import read_status_despite_loss
 from minrl.records.source import TrialSource, write_trial_source
 from minrl.records.stop_request import read_stop_request
+from minrl.records.submissions import choose_code_modes
 from minrl.records.tracking.parent import sync_sweep_to_mlflow
 from minrl.records.tracking.store import MlflowTarget
 from minrl.sweeps.planning.code import get_project_folder
-from minrl.sweeps.planning.submissions import choose_code_modes
 from minrl.sweeps.storage.interface import SHARED_DISK, Storage
 from minrl.sweeps.trainers.interface import Attempt, LauncherFactory, Progress, Trainer
 from minrl.sweeps.trainers.registry import get_trial_trainer

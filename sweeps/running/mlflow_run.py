@@ -12,6 +12,7 @@ from minrl.core.nonfatal import warn_on_error
 from minrl.records.directory import TrialRecord
 from minrl.records.plan import Plan, read_intact_plan
 from minrl.records.search import select_needed_trials
+from minrl.records.submissions import SubmissionRecord, get_submission_file, read_submission
 from minrl.records.tracking.parent import (
     clear_sweep_results,
     ensure_sweep_run,
@@ -20,7 +21,6 @@ from minrl.records.tracking.parent import (
 )
 from minrl.records.tracking.store import MlflowTarget
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, read_trial_rows
-from minrl.sweeps.planning.submissions import SubmissionRecord, get_submission_file, read_submission
 from minrl.sweeps.progress.conclusion import get_final_mlflow_state
 from minrl.sweeps.progress.mlflow_summary import (
     NO_RESULT_TEXT,

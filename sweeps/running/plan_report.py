@@ -11,6 +11,9 @@ from rich.console import Console
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
+from minrl.records.submissions import (
+    read_submissions,
+)
 from minrl.sweeps.planning.code import describe_private_files, hash_uncopied_inputs
 from minrl.sweeps.planning.estimate.needs import print_setting_warnings
 from minrl.sweeps.planning.evaluations import describe_evaluations
@@ -23,9 +26,6 @@ from minrl.sweeps.planning.plan_changes import (
     describe_kept_code,
     describe_mixed_code,
     format_changes,
-)
-from minrl.sweeps.planning.submissions import (
-    read_submissions,
 )
 from minrl.sweeps.planning.trials import (
     PlannedTrial,

@@ -18,6 +18,12 @@ from minrl.core.slurm import read_current_attempt
 from minrl.core.values import pluralize
 from minrl.records.place import TrialPlace, make_local_place
 from minrl.records.plan import EMPTY_PLAN
+from minrl.records.submissions import (
+    SubmissionRecord,
+    get_submission_file,
+    is_own_submission,
+    read_submission,
+)
 from minrl.records.tracking.store import (
     MlflowTarget,
     UnreachableStoreError,
@@ -36,12 +42,6 @@ from minrl.sweeps.planning.ledger import (
 )
 from minrl.sweeps.planning.retraining import name_last_retraining
 from minrl.sweeps.planning.search import SearchState
-from minrl.sweeps.planning.submissions import (
-    SubmissionRecord,
-    get_submission_file,
-    is_own_submission,
-    read_submission,
-)
 from minrl.sweeps.planning.submitted_sweep import load_submitted_trials
 from minrl.sweeps.planning.trials import PLAN_FILE, PlannedTrial, estimate_needs, read_plan
 from minrl.sweeps.running.job import TrialJob

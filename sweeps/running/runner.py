@@ -13,7 +13,7 @@ from contextlib import AbstractContextManager, nullcontext
 
 from rich.console import Console
 
-from minrl.sweeps.planning.submissions import SubmissionRecord
+from minrl.records.submissions import SubmissionRecord
 from minrl.sweeps.running.options import RunOptions
 from minrl.sweeps.running.plan_report import PlanReport, print_plan
 from minrl.sweeps.running.planned_sweep import PlannedSweep

@@ -17,24 +17,23 @@ from minrl.core.masking import find_secrets
 from minrl.core.private_hash import read_mask_key
 from minrl.records.copy_rules import choose_copy_modes
 from minrl.records.looks import list_earlier_looks
-from minrl.records.plan import EMPTY_PLAN, Plan, get_sweep_id
+from minrl.records.plan import EMPTY_PLAN, Plan, get_sweep_id, list_submission_files
 from minrl.records.repository import read_repository_state
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.records.source import get_user_name
+from minrl.records.submissions import (
+    SubmissionRecord,
+    SubmittedTrial,
+    hash_code,
+    relate_folders_to_runs,
+    store_code,
+    write_submission,
+)
 from minrl.sweeps.planning.code import hash_uncopied_inputs
 from minrl.sweeps.planning.estimate.gpu_sharing import choose_gpu_reservations
 from minrl.sweeps.planning.evaluations import build_evaluations_entry
 from minrl.sweeps.planning.plan_settings import build_plan_settings
 from minrl.sweeps.planning.retraining import list_retrainings
-from minrl.sweeps.planning.submissions import (
-    SubmissionRecord,
-    SubmittedTrial,
-    hash_code,
-    list_submission_files,
-    relate_folders_to_runs,
-    store_code,
-    write_submission,
-)
 from minrl.sweeps.planning.submitted_sweep import describe_scheduling
 from minrl.sweeps.planning.trials import (
     PLAN_FILE,
@@ -54,6 +53,7 @@ from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import record_job_command
 from minrl.sweeps.storage.trial_reuse import unlink_replaced_mirrors
 from minrl.trainer.custom_code.loading import get_code_search_folder
+from minrl.trainer.recording.project_files import find_project_root
 
 AUTHOR_VARIABLE = "MINRL_AUTHOR"  # `minrl submit` sends the result of `describe_author` to the cluster
 
@@ -147,7 +147,7 @@ def build_submission_record(
         submitted[trial.directory] = SubmittedTrial(
             base=trial.base,
             base_seed=trial.config.model.base_seed,
-            forks=[trial.forks.own, trial.forks.by_label],
+            forks=(trial.forks.own, trial.forks.by_label),
             code=hash_code(trial.code, spec.folder),
             inputs=inputs_by_cell[identity.point],
             gpus=gpus[identity.trial_id],
@@ -164,7 +164,9 @@ def build_submission_record(
         host=socket.gethostname(),
         folder=str(spec.folder.resolve()),
         cwd=os.getcwd(),
-        from_runs=relate_folders_to_runs(spec.folder.resolve(), Path.cwd(), sweep_dir.resolve().parent),
+        from_runs=relate_folders_to_runs(
+            spec.folder.resolve(), find_project_root(spec.folder), Path.cwd(), sweep_dir.resolve().parent
+        ),
         beside=None if beside is None else os.path.relpath(beside, spec.folder.resolve()),
         by_worker=options.is_worker,
         concurrency=options.concurrency or spec.concurrency,

@@ -12,9 +12,9 @@ from pathlib import Path
 
 from minrl.core.errors import ConfigError
 from minrl.core.slurm import JOB_PATIENCE_S, QueuedJob, find_current_job, repeat_while_busy
+from minrl.records.submissions import SubmissionRecord, read_submissions
 from minrl.sweeps.file.spec import LABEL_PATTERN, find_sweep_file, load_spec
 from minrl.sweeps.planning.ledger import list_sweep_names
-from minrl.sweeps.planning.submissions import SubmissionRecord, read_submissions
 from minrl.sweeps.planning.submitted_sweep import is_submission_of_file
 from minrl.sweeps.storage.interface import SHARED_DISK, Storage
 from minrl.sweeps.storage.shared_folder import SharedFolder

@@ -26,9 +26,9 @@ from minrl.core.slurm import (
 )
 from minrl.core.terminal import escape_unprintable, open_console
 from minrl.core.values import pluralize
+from minrl.records.submissions import SubmissionRecord
 from minrl.sweeps.planning.estimate.gpu_sharing import choose_gpu_reservations
 from minrl.sweeps.planning.ledger import FINISHED_STATES
-from minrl.sweeps.planning.submissions import SubmissionRecord
 from minrl.sweeps.planning.trials import PlannedTrial, estimate_needs
 from minrl.sweeps.progress.conclusion import print_next_commands
 from minrl.sweeps.running.locks import SweepRunningError, is_sweep_running, lock_submissions, read_lock_holder

@@ -29,8 +29,8 @@ from minrl.core.slurm import (
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated
 from minrl.records.plan import EMPTY_PLAN, parse_submission_number
+from minrl.records.submissions import read_submissions
 from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
-from minrl.sweeps.planning.submissions import read_submissions
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.storage.shared_folder import SUBMIT_LOCK_FILE, SharedFolder
 

@@ -15,10 +15,10 @@ import yaml
 from minrl import open_study
 from minrl.analysis.runs.explanation import FILE, FOLDER, read_explanation
 from minrl.records.directory import TrialRecord
+from minrl.records.submissions import read_submissions
 from minrl.records.upgrade import upgrade_replaced_key
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import TrialState
-from minrl.sweeps.planning.submissions import read_submissions
 from minrl.sweeps.running.submission import Submission, plan_sweep
 from minrl.trainer.trial.run import run_trial
 from tests.compatibility.conftest import Stored

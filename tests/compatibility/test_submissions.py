@@ -3,7 +3,7 @@
 import tarfile
 from pathlib import Path
 
-from minrl.sweeps.planning.submissions import read_submissions
+from minrl.records.submissions import read_submissions
 from tests.sweeps.changing.cheap_trainer import Study
 
 

@@ -15,8 +15,8 @@ from minrl.records.backup import BACKUP_FILE
 from minrl.records.cached_folders import BASE_RESPONSES_DIR
 from minrl.records.checksums import find_checksum_mismatches
 from minrl.records.plan import EMPTY_PLAN, PLAN_FILE, list_submission_files, read_intact_plan, write_plan
+from minrl.records.submissions import find_corrupted_code, get_submission_file
 from minrl.records.temporary_files import find_leftover_files, remove_temporary_path
-from minrl.sweeps.planning.submissions import find_corrupted_code, get_submission_file
 from minrl.sweeps.running.locks import is_sweep_running
 from minrl.sweeps.running.repair.faults import MOVED, FileFault, collect_faults, describe_loss
 from minrl.sweeps.running.repair.trial_faults import find_trial_faults

@@ -7,8 +7,8 @@ from dataclasses import replace
 from functools import partial
 
 from minrl.core.nonfatal import open_display
+from minrl.records.submissions import SubmissionRecord
 from minrl.sweeps.planning.ledger import FINISHED_STATES
-from minrl.sweeps.planning.submissions import SubmissionRecord
 from minrl.sweeps.progress.logs import SWEEP_LOG, SweepLog, save_output
 from minrl.sweeps.running.central_mirror import lock_sqlite_store
 from minrl.sweeps.running.ending import finish_sweep

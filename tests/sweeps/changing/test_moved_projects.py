@@ -14,8 +14,10 @@ import pytest
 
 from minrl.core.files import read_checksummed_json, write_checksummed_json
 from minrl.core.processes import child_process
+from minrl.records.plan import list_submission_files
+from minrl.records.submissions import relate_folders_to_runs
 from minrl.sweeps.planning.ledger import read_ledger
-from minrl.sweeps.planning.submissions import list_submission_files, relate_folders_to_runs
+from minrl.trainer.recording.project_files import find_project_root
 from tests.sweeps.changing.cheap_trainer import Killed
 from tests.sweeps.changing.shell_study import TRAIN, ShellStudy
 
@@ -43,7 +45,8 @@ def list_files(folder):
     ],
 )
 def test_only_folders_of_one_project_with_the_runs_are_relative(folder, cwd, runs, expected, tmp_path):
-    assert relate_folders_to_runs(tmp_path / folder, tmp_path / cwd, tmp_path / runs) == expected
+    project = find_project_root(tmp_path / folder)
+    assert relate_folders_to_runs(tmp_path / folder, project, tmp_path / cwd, tmp_path / runs) == expected
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from minrl.sweeps.planning.submissions import read_submissions
+from minrl.records.submissions import read_submissions
 from tests.sweeps.changing.cheap_trainer import Killed, Study
 from tests.sweeps.changing.shell_study import ShellStudy
 

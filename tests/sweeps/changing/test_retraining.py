@@ -4,8 +4,8 @@ import shutil
 
 import pytest
 
+from minrl.records.submissions import read_submissions
 from minrl.sweeps.planning.ledger import list_trial_folders
-from minrl.sweeps.planning.submissions import read_submissions
 from tests.sweeps.changing.cheap_trainer import Study
 
 SHELL_SWEEP = """

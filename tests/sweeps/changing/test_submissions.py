@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from minrl.records.directory import TrialRecord
-from minrl.sweeps.planning.submissions import read_submissions
+from minrl.records.submissions import read_submissions
 from tests.sweeps.changing.cheap_trainer import Study
 
 

@@ -8,9 +8,9 @@ import pytest
 
 from minrl.core.addresses import default_tracking_uri
 from minrl.records.owner import HEARTBEAT_TIMEOUT_S
+from minrl.records.plan import list_submission_files
 from minrl.records.tracking.store import connect_to_mlflow, prepare_mlflow_store
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.sweeps.planning.submissions import list_submission_files
 from minrl.sweeps.running.locks import SWEEP_LOCK_FILE, is_sweep_running
 from minrl.sweeps.storage.presence import PROCESS_FILE, WorkerLiveness, WorkerMonitor, WorkerPresence
 from minrl.sweeps.storage.shared_folder import SharedFolder

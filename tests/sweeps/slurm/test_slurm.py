@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
+from minrl.records.plan import list_submission_files
 from minrl.sweeps.planning.ledger import TrialState
-from minrl.sweeps.planning.submissions import list_submission_files
 from tests.sweeps.conftest import ROOT
 from tests.sweeps.slurm.cluster import REQUEUED, start_cluster
 from tests.sweeps.slurm.conftest import read_starts, write_sweep

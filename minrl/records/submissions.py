@@ -14,7 +14,6 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from functools import cached_property
 from pathlib import Path
-from typing import Any
 
 from minrl.core.code_copy import CodeCopy, differs_from_file, normalize_code_path
 from minrl.core.errors import ConfigError, DamagedError, make_damaged_error
@@ -28,11 +27,16 @@ from minrl.core.files import (
 )
 from minrl.core.gitignore import ignore_in_git_if_new
 from minrl.records.copy_rules import OWNER_ONLY, choose_copy_modes, write_copy
-from minrl.records.plan import SUBMISSIONS_DIR, Plan, find_plan_file, parse_submission_number
-from minrl.records.plan import list_submission_files as list_submission_files
+from minrl.records.plan import (
+    SUBMISSIONS_DIR,
+    Plan,
+    PlanEntry,
+    find_plan_file,
+    list_submission_files,
+    parse_submission_number,
+)
 from minrl.records.source import TrialSource
 from minrl.records.upgrade import upgrade_submission
-from minrl.trainer.recording.project_files import find_project_root
 
 log = logging.getLogger(__name__)
 
@@ -41,13 +45,19 @@ log = logging.getLogger(__name__)
 class SubmittedTrial:
     """What a runner needs besides the trial's entry in the plan. See `PlannedTrial` and `TrialJob`.
 
+    base, base_seed: the id and the seed of its base model.
+    forks: the steps at which other trials start from its variant, and the same for each variant that it names.
     code: the SHA-256 of each file, by its path from the folder of the sweep file.
+    inputs: the hashes of its data, which is not copied.
+    gpus: how many it reserves.
     is_selected: whether it is to run now.
+    origin: the folder of the same trial under a former name, from which it is copied.
+    kept_from: the number of the earlier submission whose code it keeps.
     """
 
     base: str
     base_seed: int
-    forks: Sequence[Any]
+    forks: tuple[Sequence[int], Sequence[tuple[str, Sequence[int]]]]
     code: Mapping[str, str]
     inputs: Mapping[str, str]
     gpus: float
@@ -60,9 +70,12 @@ class SubmittedTrial:
 class SubmissionRecord:
     """One submission of a sweep.
 
+    user, host: who has submitted it, and where.
     commit, dirty: of the repository with the sweep file.
     folder: of the sweep file. cwd: of the command. beside: the folder with custom modules, seen from `folder`.
     from_runs: those of `folder` and `cwd` that are in one project with the runs folder, as paths from there.
+        Absent up to minrl 0.8, so `upgrade_submission` assumes the default runs folder.
+    by_worker: whether `minrl work` has submitted it. concurrency: the limit on trials at a time, if the user set one.
     changes: how many trials it kept, added and so on.
     trials: by the names of their folders, in the order in which they start.
     """
@@ -95,7 +108,7 @@ class SubmissionRecord:
         return TrialSource(self.user, Path(self.plan["file"]).name, self.commit, self.dirty)
 
     @cached_property
-    def entries(self) -> dict[str, Mapping[str, Any]]:
+    def entries(self) -> dict[str, PlanEntry]:
         """The plan's entries by the names of their folders."""
         return {entry["directory"]: entry for entry in self.plan["trials"]}
 
@@ -115,9 +128,12 @@ def read_submission(file: Path) -> SubmissionRecord:
         raise make_damaged_error(file, "an entry is missing or unknown") from error
 
 
-def relate_folders_to_runs(folder: Path, cwd: Path, runs_dir: Path) -> dict[str, str]:
-    """`SubmissionRecord.from_runs`, for resolved paths. Without a repository, both folders may be a project's root."""
-    projects = [root for root in (find_project_root(folder), cwd) if runs_dir.is_relative_to(root)]
+def relate_folders_to_runs(folder: Path, project: Path, cwd: Path, runs_dir: Path) -> dict[str, str]:
+    """`SubmissionRecord.from_runs`, for resolved paths.
+
+    project: the root of the project with `folder`. Without a repository, `cwd` may be one, too.
+    """
+    projects = [root for root in (project, cwd) if runs_dir.is_relative_to(root)]
     return {
         name: os.path.relpath(path, runs_dir)
         for name, path in {"folder": folder, "cwd": cwd}.items()
