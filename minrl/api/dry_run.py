@@ -8,7 +8,6 @@ from rich.console import Console
 from minrl.config.accelerators import MachineSpec, parse_machine
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
-from minrl.core.values import pluralize
 from minrl.sweeps.planning.code import use_kept_code
 from minrl.sweeps.planning.estimate.duration import compute_local_concurrency
 from minrl.sweeps.planning.estimate.machine_plan import (
@@ -32,7 +31,7 @@ from minrl.sweeps.planning.trials import (
     find_differing_settings,
 )
 from minrl.sweeps.progress.matrix import render_status_matrix
-from minrl.sweeps.progress.table import format_state_counts, print_differing_settings
+from minrl.sweeps.progress.table import format_state_counts, print_differing_settings, print_dropped_values
 from minrl.sweeps.ray_tune.runner import RayTuneRunner
 from minrl.sweeps.running.local_limits import (
     describe_time,
@@ -40,7 +39,7 @@ from minrl.sweeps.running.local_limits import (
     find_local_memory_limit,
 )
 from minrl.sweeps.running.options import RunOptions
-from minrl.sweeps.running.plan_report import PlanReport
+from minrl.sweeps.running.plan_report import PlanReport, count_trials, format_search_range
 from minrl.sweeps.running.planned_sweep import PlannedSweep
 from minrl.sweeps.running.runner import Runner
 from minrl.sweeps.running.submission import Submission
@@ -77,9 +76,9 @@ class DryRunner(RayTuneRunner):
         """The sweep may be meant for another machine, so `print_forecast` only warns of what this one lacks."""
 
     def print_plan(self, sweep: PlannedSweep, report: PlanReport) -> None:
-        console, rows, to_run = self.console, sweep.rows, sweep.to_train
+        console, rows, to_run = self.console, sweep.needed_rows, sweep.to_train
         with warn_on_error("the description of the sweep"):
-            title = f"{sweep.spec.name}: {pluralize(len(rows), 'trial')}, {format_state_counts(rows)}"
+            title = f"{sweep.spec.name}: {count_trials(sweep)}, {format_state_counts(rows)}"
             console.print(title, style="bold")
             scale = sweep.spec.trainer.list_settings(sweep.trials[0].config).get("scale")
             description = "; ".join(filter(None, (report.description, scale and f"scale {scale}")))
@@ -91,13 +90,14 @@ class DryRunner(RayTuneRunner):
         num_reused = len(sweep.to_run) - len(to_run) - num_evaluated
         done = f"{num_done} done" + (f", {num_reused} done in other sweeps" if num_reused else "")
         evaluated = f"{num_evaluated} to evaluate, " if num_evaluated else ""
-        console.print(f"{len(to_run)} to run, {evaluated}{done}; nothing was written")
+        num_to_run = format_search_range(*map(len, sweep.bound_search(sweep.select_untrained(sweep.unfinished))))
+        console.print(f"{num_to_run} to run, {evaluated}{done}; nothing was written")
 
     def print_forecast(self, sweep: PlannedSweep) -> None:
         from minrl.sweeps.planning.power.seeds import has_enough_seeds, warn_if_too_few_seeds  # they need NumPy
 
         console, options, target_machine, details = self.console, self.options, self._machine, self._details
-        trials, rows, to_run = sweep.trials, sweep.rows, sweep.to_train
+        trials, rows, to_run = sweep.trials, sweep.needed_rows, sweep.to_train
         why_unknown = estimate_needs(trials).why_unknown
         if target_machine is None:
             for finding in find_machine_problems(sweep, options, longest_prompt_tokens):
@@ -117,7 +117,10 @@ class DryRunner(RayTuneRunner):
                     warn_if_too_few_seeds(sweep.spec, trials, console)
         with warn_on_error("the table of trials"):
             console.print(render_status_matrix(rows, console.width))
-            print_differing_settings(find_differing_settings(trials), console)
+            print_dropped_values(sweep.search.record["outcome"]["dropped"] if sweep.search else [], console)
+            shown = {row.trial_id for row in rows}
+            differing = find_differing_settings([trial for trial in trials if trial.identity.trial_id in shown])
+            print_differing_settings(differing, console)
         if details:
             with warn_on_error("the table of estimates"):
                 print_estimates(needs, console)
@@ -161,10 +164,12 @@ def _print_resource_estimates(
 
     It prints the memory of a trial and the disk space only with `details`, or for a named `machine`.
     """
-    trials, to_run = sweep.trials, sweep.to_train
+    trials, (fewest, to_run) = sweep.trials, sweep.bound_search(sweep.select_untrained(sweep.unfinished))
     concurrency = options.concurrency or sweep.spec.concurrency
+    if len(fewest) < len(to_run):
+        console.print(f"the estimates are for the search's most trials, {len(to_run)}")
     if machine is not None:
-        return print_machine_plan(trials, to_run, machine, concurrency, sweep.spec.price, console)
+        return print_machine_plan(trials, to_run, machine, concurrency, sweep.spec.price, console, fewest)
     if options.address is None:
         trials, machine = place_on_local_gpus(trials, console)
         names = {trial.directory for trial in to_run}
@@ -181,6 +186,7 @@ def _print_resource_estimates(
         with warn_on_error("the time estimate"):
             if can_start(needs):
                 _print_local_time_and_cost(sweep, to_run, options, needs, console)
+                _print_least_time_and_cost(sweep, to_run, options, needs, console)
             for line in describe_remedy_costs(to_run, needs, machine, sweep.spec.price):
                 console.print(line, soft_wrap=True)
     return needs
@@ -205,6 +211,19 @@ def _print_local_time_and_cost(
         console.print(cost, soft_wrap=True)
     elif price:
         console.print("no estimate of the cost: no trial reserves a GPU of known speed")
+
+
+def _print_least_time_and_cost(
+    sweep: PlannedSweep, most: Sequence[PlannedTrial], options: RunOptions, needs: VariantsByEstimate, console: Console
+) -> None:
+    """The same for the fewest trials with which a search can end."""
+    fewest, _ = sweep.bound_search(most)
+    if 0 < len(fewest) < len(most):
+        seconds = estimate_seconds(sweep, fewest, options)
+        cost = describe_gpu_cost(fewest, needs, sweep.runs_dir, sweep.spec.price)
+        lines = [seconds and describe_time(sweep, fewest, seconds), cost and cost.splitlines()[0]]
+        for line in filter(None, lines):
+            console.print(f"with the search's fewest trials, {len(fewest)}: {line}", soft_wrap=True)
 
 
 def _print_power_analysis(sweep: PlannedSweep, uri: str | None, console: Console) -> None:

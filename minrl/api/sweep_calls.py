@@ -12,7 +12,6 @@ from minrl.api.arguments import (
     PathLike,
     as_path_strings,
     as_string_list,
-    format_number_list,
     optional_number_list,
     require_at_least,
     resolve_runs_dir,
@@ -25,7 +24,6 @@ from minrl.api.study import Study
 from minrl.api.sweep_dicts import as_sweep_file
 from minrl.core.errors import TrialError
 from minrl.core.installation import require_full_install
-from minrl.core.values import read_yaml
 from minrl.sweeps.file.changes import SweepChanges
 from minrl.sweeps.grid.sweep_grid import Scalar
 
@@ -35,9 +33,9 @@ class Tuning:
     """The best settings for each variant, as `tune` returns them.
 
     Attributes:
-        file: The sweep file with the best settings. Pass it to `sweep`.
-        variants: The settings of each variant in this file.
-        study: The runs of the search.
+        file: The sweep file with the search. Pass it to `sweep` to add seeds or variants.
+        variants: The settings of each variant, with its best values.
+        study: The runs, which are compared at the best values.
     """
 
     file: Path
@@ -151,7 +149,7 @@ def sweep(
 def tune(
     spec: PathLike | Mapping[str, Any],
     over: Mapping[str, Iterable[float | str]] | None = None,
-    seeds: Numbers = "1000-1001",
+    seeds: Numbers | None = None,
     *,
     metric: str | None = None,
     runs_dir: PathLike | None = None,
@@ -163,12 +161,12 @@ def tune(
     allow_command: bool = False,
     reuse: PathLike | Sequence[PathLike] = (),
 ) -> Tuning:
-    """Searches for each variant's best hyperparameters, like ``minrl tune``. Call it again to resume.
+    """Runs a sweep with a search for each variant's best values, like ``minrl tune``. Call it again to resume.
 
     Args:
         spec: A sweep file, the name of a built-in sweep, or a dict, as in `sweep`.
         over: The values to try for each setting. Defaults to three learning rates.
-        seeds: The seeds of the search. The sweep itself must not use them.
+        seeds: Further seeds, which come before those of the sweep.
         metric: The metric to choose by, such as "pass@k". Defaults to the main result.
         runs_dir: The runs folder. Defaults to ``$MINRL_RUNS_DIR``, or else ``runs``.
         tracking_uri: The MLflow store. Defaults to ``$MLFLOW_TRACKING_URI``, or else mlflow.db in the runs folder.
@@ -180,7 +178,7 @@ def tune(
         reuse: Archives whose finished trials are used instead of training them again.
 
     Returns:
-        The tuned sweep file, and the runs of the search.
+        The sweep file with the search, the best settings, and the runs.
 
     Raises:
         ConfigError: If the sweep or an argument is invalid.
@@ -190,10 +188,13 @@ def tune(
 
     Example:
         >>> tuning = minrl.tune("demo", {"optim.lr": [1e-4, 3e-4]})  # doctest: +SKIP
-        >>> study = minrl.sweep(tuning.file)  # doctest: +SKIP
+        >>> tuning.study.compare("without_all_wrong", "reinforce")  # doctest: +SKIP
     """
     require_full_install("minrl.tune")
-    from minrl.api.sweeping import SweepRequest  # only here, because it takes a second
+    from minrl.analysis.runs.source import open_source  # only here, because they take a second
+    from minrl.api.sweeping import SweepRequest
+    from minrl.extras.tuning.search import list_best_settings
+    from minrl.sweeps.file.spec import load_spec
 
     folder, uri = resolve_runs_dir(runs_dir), resolve_tracking_uri(tracking_uri)
     values = _parse_tuning_grid(over) if over else None
@@ -210,18 +211,19 @@ def tune(
             reuse=as_path_strings(reuse),
         )
         name, tuned_file, exit_code = call_in_child(
-            "minrl.api.tuning:run_tuning", request, values, format_number_list(seeds), metric, path=path
+            "minrl.api.tuning:run_tuning", request, values, optional_number_list(seeds), metric, path=path
         )
     _check_sweep_exit_code(exit_code, name)
     study = open_study(folder / name, folder, uri)
-    if not tuned_file.is_file() or study.status()["state"].isin(("missing", "running", "interrupted")).any():
+    if study.status()["state"].isin(("missing", "running", "interrupted")).any():
         raise TrialError(f"{name} has unfinished trials: call again to resume")
-    return Tuning(tuned_file.absolute(), read_yaml(tuned_file)["variants"], study)
+    runs = open_source(name, folder, uri)
+    return Tuning(tuned_file.absolute(), list_best_settings(load_spec(tuned_file), runs), study)
 
 
-def _parse_tuning_grid(over: Mapping[str, Iterable[float | str]]) -> Mapping[str, Sequence[Scalar]]:
+def _parse_tuning_grid(over: Mapping[str, Iterable[float | str]]) -> Mapping[str, tuple[Scalar, ...]]:
     """Checks the values as `--over` does."""
-    from minrl.extras.tuning.grid import parse_tuning_values  # only here, because it takes a second
+    from minrl.extras.tuning.search import parse_tuning_values  # only here, because it takes a second
 
     options = []
     for key, values in to_yaml_types(over, "over").items():

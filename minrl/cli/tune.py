@@ -26,7 +26,7 @@ def tune_command(
             "and three times the learning rate.",
         ),
     ] = None,
-    seeds: Annotated[str, typer.Option(help="Seeds for tuning, which the sweep file must not have.")] = "1000-1001",
+    seeds: Annotated[str | None, typer.Option(help="Further seeds, which come before those of the file.")] = None,
     metric: Annotated[
         str | None,
         typer.Option(help="Metric to choose by, e.g. pass@k. Default: the main result."),
@@ -43,20 +43,16 @@ def tune_command(
     [bold]minrl tune my_ablation.yaml[/]
     [bold]minrl tune my_ablation.yaml --over optim.lr=1e-4,3e-4,1e-3 --seeds 1000-1004[/]
 
-    Trains every variant with every value, as the sweep my_ablation_tuning. If
-    the best value is at an end of the grid, up to two more are added there. The
-    metric is measured on training problems that are left out of training.
+    Writes my_ablation_tuned.yaml, which is the file with the key `search`, and
+    runs it. Values that lose get no more seeds. If the best value is at an end of
+    the list, up to two more are added there. For a built-in sweep, it also copies
+    the Python modules that the sweep names.
 
-    Writes my_ablation_tuned.yaml with the best settings of each variant. For a
-    built-in sweep, it also copies the Python modules that the sweep names. Run the
-    same command again to resume. Exit codes are those of `minrl sweep`.
-
-    A verdict of the tuned sweep holds for the chosen values. To compare methods at
-    their best values, write the values under `axes` and run `minrl sweep`.
+    Run the same command again to resume. Exit codes are those of `minrl sweep`.
     """
     from minrl.api.sweeping import SweepRequest
     from minrl.api.tuning import run_tuning
-    from minrl.extras.tuning.grid import parse_tuning_values
+    from minrl.extras.tuning.search import parse_tuning_values
 
     check_details_option(details, dry_run)
     request = SweepRequest(file=file, may_ask=True, **options_to_kwargs(scheduling, location, consent))

@@ -30,7 +30,7 @@ class EvaluationConfig:
     average_power: float | None = field(default=None, metadata=OPERATIONAL)
     """The final evaluation also measures an average of the weights over the steps. Higher is later; null for none."""
     tuning: bool = False
-    """Evaluate on a part of the training problems, which is then not trained on. `minrl tune` sets it."""
+    """Evaluate on a part of the training problems, which is then not trained on. Such runs test nothing."""
     mean_of_sets: bool = False
     """In the overall accuracy, such as `val/all`, each benchmark has the same weight. Otherwise each problem has."""
     max_response_length: int | None = None

@@ -140,9 +140,9 @@ _COMMON_KEYS = {
     ),
     "tuned": SweepKey(
         "{over: {optim.lr_scale: [0.333, 1, 3]}, seeds: [1000, 1001]}",
-        "Written by `minrl tune`: the values and seeds that it tried, their cost, and the variants that it tuned.",
+        "From `minrl tune` up to 0.9: the values and seeds that it tried, their cost, and the tuned variants.",
         mapping_with_keys(_TUNING_KEYS, required=("over", "seeds"))
-        | {"title": "what `minrl tune` writes", "type": ["object", "null"]},
+        | {"title": "what `minrl tune` wrote", "type": ["object", "null"]},
     ),
 }
 REQUIRED_KEYS = ("name", "variants", "seeds")

@@ -21,7 +21,7 @@ from minrl.records.plan import PlannedSearch
 from minrl.sweeps.file.schema import build_file_schema
 from minrl.sweeps.file.search_keys import merge_axes, parse_search
 from minrl.sweeps.grid.overrides import decode_axis_value, encode_axis_value
-from minrl.sweeps.grid.sweep_grid import SIDE_STUDIES_DIR, SPECS_DIR, Axes, Scalar, SweepGrid, find_code_folder
+from minrl.sweeps.grid.sweep_grid import SIDE_STUDIES_DIR, SPECS_DIR, Axes, SweepGrid, find_code_folder
 from minrl.sweeps.grid.values import (
     DEFAULT_RETRIES,
     MAX_TRIALS,
@@ -79,8 +79,6 @@ class SweepSpec(SweepGrid):
     about: str = ""
     tuned: TuningRecord | None = None
     search: PlannedSearch | None = field(default=None, kw_only=True)
-    # Set by `minrl tune`: the values of the axes at which a variant is the trunk or teacher of others.
-    held: Mapping[str, Mapping[str, Scalar]] = field(default_factory=dict, kw_only=True)
     tags: Mapping[str, str] = field(default_factory=dict, kw_only=True)
     upload: tuple[str, ...] = field(default=(), kw_only=True)
     evaluations: Mapping[str, tuple[str, ...]] = field(default_factory=dict, kw_only=True)

@@ -46,7 +46,6 @@ class SweepGrid:
     resources: Mapping[str, float] = field(default_factory=dict)
     stop: StopRules = field(default_factory=StopRules, kw_only=True)
     allowed_code: tuple[str, ...] = field(default=(), kw_only=True)
-    is_tuning: bool = field(default=False, kw_only=True)  # the axes are the grid of `minrl tune`
 
     @property
     def folder(self) -> Path:
@@ -74,12 +73,11 @@ class SweepGrid:
         return {**self.axes, **self.own_axes.get(variant, {})}
 
     def reject_replaced_setting(self, override: str, axis: str) -> None:
-        """Raises `ConfigError`, because this axis would replace a variant's setting. Tuning does so on purpose."""
-        if not self.is_tuning:
-            raise ConfigError(
-                f"the axis {axis} would replace its {mask_secrets(override)}. Remove it from the variant. To keep "
-                f"it, give the axis only to other variants: axes: {{VARIANT: {{{axis}: [...]}}}}"
-            )
+        """Raises `ConfigError`, because this axis would replace a variant's setting."""
+        raise ConfigError(
+            f"the axis {axis} would replace its {mask_secrets(override)}. Remove it from the variant. To keep "
+            f"it, give the axis only to other variants: axes: {{VARIANT: {{{axis}: [...]}}}}"
+        )
 
     def list_trial_overrides(self, variant: str, axes: Mapping[str, Scalar]) -> list[str]:
         """The overrides of a variant at these values of the axes, for minrl's trainer. Later ones win."""

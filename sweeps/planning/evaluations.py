@@ -64,8 +64,6 @@ def plan_evaluations(
     missing: if given, missing datasets are added to this list instead of raising an error.
     Raises `ConfigError` for settings that do not fit a trial, and for code that may not run.
     """
-    if spec.is_tuning:
-        return []
     sweep_dir = history.sweep_dir
     if history.plan is None and choices.confirms is not None:
         sweep_dir = sweep_dir.with_name(choices.confirms.sweep)

@@ -16,6 +16,7 @@ from minrl.core.terminal import escape_unprintable
 from minrl.core.values import format_scalar, join_truncated, pluralize
 from minrl.records.directory import TrialRecord
 from minrl.records.plan import EMPTY_PLAN
+from minrl.records.search import read_search_record
 from minrl.records.submissions import hash_code, read_submissions
 from minrl.sweeps.planning.edits import ACCEPT_EDIT, EditReview, list_changed_data
 from minrl.sweeps.planning.history import read_stored_trial
@@ -73,6 +74,8 @@ class PlanComparison:
         self._has_to_run = has_to_run
         self._reused = reused
         entries = (read_plan(sweep_dir) or EMPTY_PLAN)["trials"]
+        record = read_search_record(sweep_dir)
+        self._unneeded = set(record["outcome"]["unneeded"] if record else ())
         self._previous = {row.name: row for row in read_trial_rows(sweep_dir, entries, glance=True)}
         self._labels = {row.label for row in self._previous.values()}
         self._submitted = next((record.trials for record in read_submissions(sweep_dir, limit=1)), {})
@@ -83,7 +86,7 @@ class PlanComparison:
         still_used = {name for trial in trials for name in (trial.directory, trial.origin)}
         replaced_ids = {former for trial in trials if trial.replacement for former in trial.replacement.former_ids}
         for name, row in self._previous.items():
-            if row.path.name in still_used:
+            if row.path.name in still_used or row.trial_id in self._unneeded:
                 continue
             if name not in names:
                 changes.append(TrialChange(row, PlanAction.retire, "no longer in the sweep; nothing is deleted"))

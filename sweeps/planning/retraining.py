@@ -11,21 +11,24 @@ from dataclasses import replace
 from minrl.core.file_hashes import hash_json
 from minrl.records.plan import EMPTY_PLAN, Plan, get_sweep_id
 from minrl.sweeps.planning.history import StoredTrial, SweepHistory
-from minrl.sweeps.planning.ledger import TrialRow
+from minrl.sweeps.planning.ledger import TrialRow, select_needed_rows
 from minrl.sweeps.planning.sameness import read_stored_recipe
+from minrl.sweeps.planning.search import SearchState
 from minrl.sweeps.planning.trials import PlannedTrial, Replacement, with_id
 
 RETRAIN = "--retrain"
 
 
-def list_resumed_retraining(chosen: Sequence[TrialRow], history: SweepHistory, is_worker: bool) -> list[TrialRow]:
+def list_resumed_retraining(
+    chosen: Sequence[TrialRow], history: SweepHistory, is_worker: bool, search: SearchState | None
+) -> list[TrialRow]:
     """The chosen trials that belong to the last retraining, if the command only resumes it.
 
     It does so while one of them is unfinished. A worker always does, because it may start after all have finished.
     """
     newest = set(history.retrainings[-1].values()) if history.retrainings else set()
     members = [row for row in chosen if row.trial_id in newest]
-    return members if is_worker or not all(row.is_trained for row in members) else []
+    return members if is_worker or not all(row.is_trained for row in select_needed_rows(members, search)) else []
 
 
 def add_retired_relatives(

@@ -29,6 +29,8 @@ def expand_with_search(
         return True
 
     if spec.search is not None:
+        if spec.search["by"] is not None:
+            spec.trainer.check_metric(spec.search["by"], spec.evaluations)
         with suppress(ConfigError):  # usually all are valid. If not, the slower way reports real mistakes
             return expand_to_trials(_add_further_values(spec, lambda _: True), seeds, missing, runs_dir)
         spec = _add_further_values(spec, is_valid)

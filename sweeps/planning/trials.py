@@ -15,8 +15,8 @@ from typing import Any
 from minrl.config import TrialConfig, needs_base_training
 from minrl.config.compose import flatten_config
 from minrl.config.run_names import RunDescription, format_run_descriptions
-from minrl.config.schema import START_FROM_KEY, TRUNKS_KEY, find_trunk_references
-from minrl.config.trunks import NO_FORKS, ForkPlan, embed_trunk_configs, is_inherited_from_trunk
+from minrl.config.schema import TRUNKS_KEY, find_trunk_references
+from minrl.config.trunks import NO_FORKS, ForkPlan, embed_trunk_configs
 from minrl.core.code_copy import CodeCopy, read_from_copy
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import RUNS_FORMAT_VERSION
@@ -191,23 +191,15 @@ def sort_by_priority(spec: SweepSpec, trials: Iterable[PlannedTrial]) -> list[Pl
 
 
 def _resolve_variant_references(spec: SweepSpec, cells: list[GridCell]) -> list[GridCell]:
-    """Resolves ``VARIANT@STEP`` to that variant at the same seed and the same values of the axes.
-
-    While a sweep is tuned, it means that variant at its `held` values.
-    """
+    """Resolves ``VARIANT@STEP`` to that variant at the same seed and the same values of the axes."""
     if not any(find_trunk_references(config) for cell in cells for config in cell.configs.values()):
         return cells
     cells_by_key = {(cell.variant, repr(cell.axes)): cell for cell in cells}
     fork_steps: dict[tuple[str, str], set[int]] = defaultdict(set)
 
     def find_trunk_key(label: str, cell: GridCell) -> tuple[str, str] | None:
-        config = next(iter(cell.configs.values()))
-        held = spec.held.get(label, {})
-        inherited = list_inherited_axes(config, label, cell.axes)
-        fixed = {key: value for key, value in held.items() if key not in inherited and value in spec.axes.get(key, ())}
-        wanted = {**cell.axes, **fixed}
         options = [other for other in cells if other.variant == label]
-        matching = [other for other in options if other.axes.items() <= wanted.items()] or options
+        matching = [other for other in options if other.axes.items() <= cell.axes.items()] or options
         return (label, repr(matching[0].axes)) if len(matching) == 1 else None
 
     def require_trunk_key(label: str, cell: GridCell) -> tuple[str, str]:
@@ -243,14 +235,6 @@ def _resolve_variant_references(spec: SweepSpec, cells: list[GridCell]) -> list[
 
     resolved = [resolve_cell(cell) for cell in cells]  # this fills in the steps that `with_forks` reads
     return [with_forks(cell) for cell in resolved]
-
-
-def list_inherited_axes(config: TrialConfig, label: str, axes: Iterable[str]) -> list[str]:
-    """The axes in which a trial must equal the variant `label`, because it continues that variant."""
-    start = find_trunk_references(config).get(START_FROM_KEY)
-    if start is None or start[0] != label:
-        return []
-    return [key for key in axes if is_inherited_from_trunk(config, key)]
 
 
 def _build_trials(spec: SweepSpec, cell: GridCell) -> dict[int, PlannedTrial]:

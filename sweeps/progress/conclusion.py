@@ -84,9 +84,7 @@ def print_sweep_summary(
         console.print(f"{num_left} of {len(rows)} trials left: {again} to resume")
     elif test is not None:
         print_next_commands([(test, "the verdicts")], runs_dir, uri, console)
-    elif (
-        first := _find_started(rows)
-    ) and not first.config().evaluation.tuning:  # `minrl tune` prints its own next step
+    elif (first := _find_started(rows)) and not first.config().evaluation.tuning:  # such runs test nothing
         print_next_commands(
             suggest_next_commands(rows, sweep_argument, uri is not None, outcome), runs_dir, uri, console
         )

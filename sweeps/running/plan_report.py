@@ -10,7 +10,7 @@ from rich.console import Console
 
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
-from minrl.core.values import pluralize
+from minrl.core.values import format_scalar, pluralize
 from minrl.records.submissions import (
     read_submissions,
 )
@@ -51,6 +51,7 @@ def build_plan_report(sweep: PlannedSweep, options: RunOptions) -> PlanReport:
         *describe_private_files(sweep.trials),
         *describe_resumed_retraining(sweep),
         *sweep.spec.edit_notes,
+        *_describe_search(sweep),
         *describe_evaluations(sweep.evaluations, sweep.trials, sweep.rows),
     ]
     description = counts = ""
@@ -65,13 +66,40 @@ def build_plan_report(sweep: PlannedSweep, options: RunOptions) -> PlanReport:
 
 
 def print_plan(sweep: PlannedSweep, report: PlanReport, console: Console) -> None:
-    num_done = sum(row.state in FINISHED_STATES for row in sweep.rows)
+    num_done = sum(row.state in FINISHED_STATES for row in sweep.needed_rows)
     num_evaluated = sweep.num_to_evaluate
     evaluated = f", {num_evaluated} to evaluate" if num_evaluated else ""
-    to_run = f"{len(sweep.to_run) - num_evaluated} to run{evaluated}"
-    console.print(f"{sweep.spec.name}: {pluralize(len(sweep.trials), 'trial')}, {num_done} done before, {to_run}")
+    to_run = format_search_range(*(len(trials) - num_evaluated for trials in sweep.bound_search(sweep.unfinished)))
+    console.print(f"{sweep.spec.name}: {count_trials(sweep)}, {num_done} done before, {to_run} to run{evaluated}")
     for line in (*report.lines, report.description):
         console.print(line, soft_wrap=True)
+
+
+def format_search_range(fewest: int, most: int) -> str:
+    """``8``, or ``8 to 20`` if a search decides the number."""
+    return str(most) if fewest == most else f"{max(fewest, 0)} to {most}"
+
+
+def count_trials(sweep: PlannedSweep) -> str:
+    fewest, most = map(len, sweep.bound_search(sweep.trials))
+    return pluralize(most, "trial") if fewest == most else f"{fewest} to {most} trials"
+
+
+def _describe_search(sweep: PlannedSweep) -> Iterator[str]:
+    """The numbers that the search may still add to the listed ones."""
+    if sweep.search is None or sweep.spec.search is None:
+        return
+    _, most = sweep.bound_search(sweep.trials)
+    for key in sweep.spec.search["settings"]:
+        entered = {(row.variant, row.axes.get(key)) for row in sweep.needed_rows}
+        further = {
+            trial.identity.axes[key]
+            for trial in most
+            if (trial.identity.variant, trial.identity.axes.get(key)) not in entered
+        }
+        if further:
+            values = ", ".join(map(format_scalar, sorted(further)))
+            yield f"if an end of the list is best, the search of {key} continues with: {values}"
 
 
 def print_plan_warnings(sweep: PlannedSweep, options: RunOptions, console: Console) -> None:
@@ -98,7 +126,9 @@ def list_plan_changes(sweep: PlannedSweep) -> list[TrialChange]:
     sources = dict.fromkeys(sweep.archived, "an archive")
     sources |= {trial_id: folder.parent.name for trial_id, folder in sweep.reused.items()}
     comparison = PlanComparison(sweep.sweep_dir, sweep.spec.folder, sweep.has_to_run, sources)
-    return comparison.list_changes(sweep.trials, sweep.rows)
+    changes = comparison.list_changes(sweep.trials, sweep.rows)
+    unneeded = set() if sweep.search is None else set(sweep.search.record["outcome"]["unneeded"])
+    return [change for change in changes if change.row.trial_id not in unneeded]
 
 
 def _describe_earlier_code(sweep: PlannedSweep) -> Iterator[str]:

@@ -17,7 +17,14 @@ from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.edits import EditReview, KeptTrial, ProjectEdits
 from minrl.sweeps.planning.evaluations import plan_evaluations
 from minrl.sweeps.planning.history import StoredTrial, SweepHistory, read_stored_trials
-from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_trial_rows
+from minrl.sweeps.planning.ledger import (
+    FINISHED_STATES,
+    TrialRow,
+    TrialState,
+    list_trial_ends,
+    read_trial_rows,
+    select_needed_rows,
+)
 from minrl.sweeps.planning.matching import (
     adopt_stored_trials,
     find_same_trials,
@@ -27,7 +34,9 @@ from minrl.sweeps.planning.matching import (
 )
 from minrl.sweeps.planning.retraining import RETRAIN, add_retired_relatives, list_resumed_retraining, replace_trials
 from minrl.sweeps.planning.sameness import TrialComparer
-from minrl.sweeps.planning.trials import PlannedTrial, build_plan_entries, with_id
+from minrl.sweeps.planning.search import SearchState, follow_search
+from minrl.sweeps.planning.search_terms import TrialEnd
+from minrl.sweeps.planning.trials import PlannedTrial, build_plan, build_plan_entries, with_id
 from minrl.sweeps.storage.interface import Storage
 from minrl.sweeps.storage.other_sweeps import find_finished_elsewhere
 from minrl.sweeps.storage.presence import list_live_workers
@@ -75,16 +84,55 @@ class PlannedSweep:
         """The state of the trials when it was first asked for."""
         return self.read_rows()
 
+    @cached_property
+    def search(self) -> SearchState | None:
+        """The state of the search once the trials that are finished elsewhere are here; None without a search."""
+        if self.spec.search is None:
+            return None
+        plan = build_plan(self.spec, self.trials, "")
+        ends = list_trial_ends(self.rows)
+        for entry in plan["trials"]:
+            if (folder := self.reused.get(entry["trial_id"])) is not None:
+                ends |= list_trial_ends(read_trial_rows(folder.parent, [entry | {"directory": folder.name}]))
+        known = {}
+        for trial_id, archived in self.archived.items():
+            ends[trial_id] = TrialEnd(archived.row["state"], self.sweep_dir, None)
+            if archived.row["state"] == TrialState.done:
+                known[trial_id] = archived.measure_for_search(self.spec.search["by"])
+        return follow_search(plan, self.sweep_dir, ends, known)
+
+    @property
+    def needed_rows(self) -> list[TrialRow]:
+        """`rows` without those that the search does not need."""
+        return select_needed_rows(self.rows, self.search)
+
+    def bound_search(self, trials: Sequence[PlannedTrial]) -> tuple[list[PlannedTrial], list[PlannedTrial]]:
+        """Of these trials, the fewest and the most that the sweep will need. They are equal without a search."""
+        if (search := self.search) is None:
+            return list(trials), list(trials)
+        fewest, most = (
+            [trial for trial in trials if trial.identity.trial_id in ids] for ids in (search.fewest, search.most)
+        )
+        return fewest, most
+
+    @property
+    def unfinished(self) -> list[PlannedTrial]:
+        """The selected trials that are not finished here, whether the search needs them or not."""
+        return [trial for trial, row in zip(self.trials, self.rows, strict=True) if self.is_due(row)]
+
     @property
     def to_run(self) -> list[PlannedTrial]:
-        """The selected trials that are not finished here."""
+        """Those of `unfinished` that are needed now, or that belong to a value that the search has not dropped."""
         return [trial for trial, row in zip(self.trials, self.rows, strict=True) if self.has_to_run(row)]
 
     @property
     def to_train(self) -> list[PlannedTrial]:
         """Those of `to_run` that are not trained already, here or elsewhere."""
+        return self.select_untrained(self.to_run)
+
+    def select_untrained(self, trials: Sequence[PlannedTrial]) -> list[PlannedTrial]:
         finished = self.reused.keys() | self.archived.keys() | {row.trial_id for row in self.rows if row.is_trained}
-        return [trial for trial in self.to_run if trial.identity.trial_id not in finished]
+        return [trial for trial in trials if trial.identity.trial_id not in finished]
 
     @property
     def num_to_evaluate(self) -> int:
@@ -93,9 +141,12 @@ class PlannedSweep:
 
     @property
     def is_finished(self) -> bool:
-        return all(row.state in FINISHED_STATES for row in self.rows)
+        return all(row.state in FINISHED_STATES for row in self.needed_rows)
 
     def has_to_run(self, row: TrialRow) -> bool:
+        return self.is_due(row) and (self.search is None or row.trial_id in self.search.urgencies)
+
+    def is_due(self, row: TrialRow) -> bool:
         if self.choices.only_evaluates:
             return bool(row.pending_evaluations)
         return row.state not in FINISHED_STATES and self.choices.selection.includes(row.variant, row.seed)
@@ -161,7 +212,7 @@ def _retrain_chosen_trials(
     """An unfinished retraining only resumes, unless the user has edited a file that its trials use."""
     retrain = sweep.choices.retrain
     chosen = [row for row in sweep.rows if retrain is not None and retrain.includes(row.variant, row.seed)]
-    resumed = list_resumed_retraining(chosen, sweep.history, is_worker)
+    resumed = list_resumed_retraining(chosen, sweep.history, is_worker, sweep.search)
     joins_workers = is_worker and list_live_workers(SharedFolder(sweep.sweep_dir))
     if resumed and not joins_workers and _has_edited_files(sweep, resumed):
         resumed = []

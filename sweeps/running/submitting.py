@@ -49,6 +49,7 @@ from minrl.sweeps.running.plan_report import PlanReport, build_plan_report, prin
 from minrl.sweeps.running.planned_sweep import PlannedSweep, review_edits
 from minrl.sweeps.running.submission import plan_again
 from minrl.sweeps.running.trial_folders import prepare_trial_folders
+from minrl.sweeps.storage.search_record import update_search_record
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import record_job_command
 from minrl.sweeps.storage.trial_reuse import unlink_replaced_mirrors
@@ -95,6 +96,7 @@ def record_submission(
         record = last
     else:
         publish_submission(shared, record, sweep.trials)
+    update_search_record(shared, record.plan)
     if options.job_command is not None:
         record_job_command(shared, options.job_command)
     return sweep, record
@@ -205,7 +207,7 @@ def _build_submission_plan(sweep: PlannedSweep, options: RunOptions, description
     plan |= {"settings": build_plan_settings(trials), "of": description, "looks": list(looks)}
     if find_secrets(plan):
         plan["private_key"] = (previous or EMPTY_PLAN).get("private_key") or read_mask_key()
-    finished = {row.trial_id for row in sweep.rows if row.is_trained}
+    finished = {row.trial_id for row in sweep.needed_rows if row.is_trained}
     plan["earlier_looks"] = list_earlier_looks(previous, plan, {*finished, *sweep.reused, *sweep.archived})
     return plan
 

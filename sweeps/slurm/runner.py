@@ -28,7 +28,7 @@ from minrl.core.terminal import escape_unprintable, open_console
 from minrl.core.values import pluralize
 from minrl.records.submissions import SubmissionRecord
 from minrl.sweeps.planning.estimate.gpu_sharing import choose_gpu_reservations
-from minrl.sweeps.planning.ledger import FINISHED_STATES
+from minrl.sweeps.planning.ledger import FINISHED_STATES, select_needed_rows
 from minrl.sweeps.planning.trials import PlannedTrial, estimate_needs
 from minrl.sweeps.progress.conclusion import print_next_commands
 from minrl.sweeps.running.locks import SweepRunningError, is_sweep_running, lock_submissions, read_lock_holder
@@ -131,7 +131,9 @@ class SlurmRunner(Runner):
         options = self._sbatch_options.without_start_conditions()
         write_json(_get_options_file(submission), {"options": options, "concurrency": self.options.concurrency})
         rows = dict(zip((trial.directory for trial in sweep.trials), sweep.read_rows(), strict=True))
-        selected = [rows[name] for name, trial in record.trials.items() if trial.is_selected]
+        selected = select_needed_rows(
+            (rows[name] for name, trial in record.trials.items() if trial.is_selected), sweep.search
+        )
         num_to_run = sum(row.state not in FINISHED_STATES for row in selected)
         changes = plan_job_changes(submission, num_to_run, script, self._jobs)
         if changes.num_new and not self._is_running:  # a runner sends each new plan itself

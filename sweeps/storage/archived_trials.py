@@ -11,6 +11,7 @@ import pandas as pd
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.frames import ORIGIN
+from minrl.analysis.runs.slices import keep_runs_without_axes
 from minrl.analysis.runs.source import parse_archive_source
 from minrl.config import TrialConfig
 from minrl.config.compose import flatten_config
@@ -21,11 +22,13 @@ from minrl.records.environment import TrialEnvironment
 from minrl.records.hidden_edits import find_hidden_edits
 from minrl.records.origin import Origin
 from minrl.records.plan import EMPTY_PLAN
+from minrl.records.search import SearchResult
 from minrl.records.tracking.sending import MAX_PARAM_LENGTH
 from minrl.records.upgrade import find_outdated_reason
 from minrl.sweeps.planning.edits import has_present_inputs
 from minrl.sweeps.planning.plan_settings import read_planned_configs, read_planned_inputs, with_seeds
 from minrl.sweeps.planning.sameness import list_reuse_obstacles
+from minrl.sweeps.planning.search_results import measure_trial
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.trainers.custom.command_files import describe_label
 from minrl.trainer.recording.recipes import Recipe
@@ -42,6 +45,11 @@ class ArchivedTrial:
     @property
     def origin(self) -> Origin | None:
         return self.runs.origins.get(str(self.row.get(ORIGIN)))
+
+    def measure_for_search(self, metric: str | None) -> SearchResult:
+        runs = replace(self.runs, plan=None)
+        alone = keep_runs_without_axes(runs, runs.runs[runs.runs["run_id"] == self.row["run_id"]], ())
+        return measure_trial(alone, metric, "")
 
 
 def find_archived_trials(archives: Sequence[str], trials: Sequence[PlannedTrial]) -> dict[str, ArchivedTrial]:

@@ -6,7 +6,7 @@ move the work into the trainer. Only `train` and `evaluate` may import PyTorch f
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from pathlib import Path
@@ -117,6 +117,9 @@ class Trainer(ABC):
     @abstractmethod
     def check_data(self, config: TrialConfig) -> Sequence[str]:
         """Notes on a trial's data. Raises `ConfigError` if it cannot use them."""
+
+    def check_metric(self, name: str, evaluations: Collection[str]) -> None:  # noqa: B027
+        """Raises `ConfigError` if a search could not rank trials by this metric, as far as that is known beforehand."""
 
     @abstractmethod
     def list_warnings(self, config: TrialConfig, trains_here: bool = True) -> list[str]:

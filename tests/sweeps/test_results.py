@@ -3,21 +3,21 @@
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from io import StringIO
 from pathlib import Path
 
 import pytest
-from rich.console import Console
 
 from minrl import open_study
+from minrl.analysis.runs.source import open_source
+from minrl.api.sweeping import SweepRequest
+from minrl.api.tuning import run_tuning
 from minrl.core import keys
-from minrl.extras.tuning.search import DEFAULT_LR_GRID, build_initial_grid, tune_sweep
+from minrl.extras.tuning.search import list_best_settings
 from minrl.records.directory import TrialRecord
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.progress.mlflow_summary import build_mlflow_summary
 from minrl.sweeps.running.job import TrialJob
-from minrl.sweeps.running.submission import Submission
 from tests.analysis.runs.stores.readers import assert_equal_readers
 from tests.sweeps.without_ray import recorded, run_jobs
 
@@ -54,11 +54,10 @@ def test_results_after_an_offline_sweep(runs_dir: Path, minrl: Minrl, write_spec
 
 
 def test_tuning_without_mlflow(runs_dir: Path, write_spec: WriteSpec, tmp_path: Path) -> None:
-    submission = Submission(load_spec(write_spec(variants={"grpo": ["algorithm=grpo"]})), runs_dir)
-    grid, file = build_initial_grid(submission, DEFAULT_LR_GRID), tmp_path / "small_tuned.yaml"
-    assert tune_sweep(submission, grid, [1000], file, Console(file=StringIO())) == 0
-    tuned = load_spec(file)
-    assert (tuned.tuned.cost["trials"], tuned.variants["grpo"][-1]) == (3, "optim.lr_scale=1")
+    request = SweepRequest(file=str(write_spec(variants={"grpo": ["algorithm=grpo"]})), runs_dir=runs_dir, offline=True)
+    assert run_tuning(request, None, None) == ("small_tuned", tmp_path / "small_tuned.yaml", 0)
+    spec, runs = load_spec(tmp_path / "small_tuned.yaml"), open_source("small_tuned", runs_dir)
+    assert (len(runs.runs), list_best_settings(spec, runs)) == (3, {"grpo": ["algorithm=grpo", "optim.lr_scale=1"]})
     assert not (runs_dir / "mlflow.db").exists()
 
 

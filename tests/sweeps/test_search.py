@@ -1,85 +1,227 @@
-"""A search from its file to its verdict. The trainer is a shell command that logs a score from a table."""
+"""A search from its file to its verdict. Scores come from a formula, and nothing is learned."""
 
-import os
-from pathlib import Path
+import json
+import random
+from dataclasses import replace
+from math import log2
 
 import pytest
-import yaml
 
-from tests.in_process import run_minrl
+from minrl import open_study
+from minrl.analysis.runs.load import load_sweep_runs
+from minrl.core import keys
+from minrl.core.addresses import default_tracking_uri
+from minrl.records.directory import LifecycleState, TrialRecord
+from minrl.sweeps.planning.ledger import read_ledger
+from minrl.sweeps.running.workers.dead_trials import record_trial_failure
+from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.slurm_jobs import has_work_for_jobs
+from tests.sweeps.without_ray import recorded
 
-RATES = (0.25, 0.5, 1, 2, 4, 8, 16)
-SCRIPT = """echo "$2 $3 $4" >> "$TRAINED"
-score=$(grep "^$2 $3 $4 " "$SCORES" | cut -d' ' -f4)
-[ "$score" = crash ] && exit 1
-for step in 1 2; do echo "{\\"step\\": $step, \\"accuracy\\": $score}" >> "$1/log.jsonl"; done
-"""
+LR = "optim.lr_scale"
+SCORE = keys.val_key(keys.VAL_ALL, keys.average_at(4))
+# GRPO is best at 2, and RAFT at 8, which the file does not list.
+NEEDED = {
+    **{("grpo", rate): [0, 1] for rate in (1, 4)},
+    **{("raft", rate): [0, 1] for rate in (1, 2, 4, 16)},
+    ("grpo", 2): [0, 1, 2, 3],
+    ("raft", 8): [0, 1, 2, 3],
+}
+
+
+def compute_score(variant, rate, seed):
+    """Each factor of two costs 10 points."""
+    best, top = {"grpo": (2, 0.7), "raft": (8, 0.75)}[variant]
+    return top - abs(log2(rate / best)) / 10 + random.Random(f"{variant} {rate:g} {seed}").random() / 200
+
+
+def group_seeds(trials):
+    seeds = {}
+    for variant, rate, seed in sorted(trials):
+        seeds.setdefault((variant, rate), []).append(seed)
+    return seeds
 
 
 class Study:
-    """`old` is best at the rate 2, and `new` at 8, which the file does not list. Each halving costs 10 points."""
+    """Runs `machines` jobs at a time, which end in a random order. `faults` has other ends than done."""
 
-    def __init__(self, folder, monkeypatch):
-        self.folder, self.sweep_dir = folder, folder / "runs" / "idea"
-        monkeypatch.setenv("SCORES", str(folder / "runs" / "scores.txt"))
-        monkeypatch.setenv("TRAINED", str(folder / "runs" / "trained.txt"))
-        monkeypatch.chdir(folder)
-        (folder / "runs").mkdir()
-        (folder / "train.sh").write_text(SCRIPT)
-        self.scores = {
-            (method, rate, seed): top
-            - abs(index - RATES.index(best)) / 10
-            + (seed * 7 + index * 3 + len(str(top))) % 5 / 1000
-            for method, best, top in (("old", 2, 0.7), ("new", 8, 0.75))
-            for index, rate in enumerate(RATES)
-            for seed in range(6)
-        }
-        self.content = {
-            "name": "idea",
-            "command": "bash train.sh {dir} {method} {lr} {seed}",
-            "metrics": "jsonl",
-            "variants": {"old": {"method": "old"}, "new": {"method": "new"}},
-            "search": {"lr": [1, 2, 4]},
-            "seeds": [0, 1, 2, 3],
-        }
+    def __init__(self, runs_dir, minrl, write_spec):
+        self.sweep_dir, self._minrl, self._write_spec = runs_dir / "small", minrl, write_spec
+        self.content = {"search": {LR: [1, 2, 4]}, "seeds": [0, 1, 2, 3], "resources": {"cpus": 0}}
+        self.machines, self.random, self.faults, self.trained = 1, random.Random(0), {}, []
 
     def minrl(self, *arguments, code=0):
-        lines = (f"{method} {rate} {seed} {score}\n" for (method, rate, seed), score in self.scores.items())
-        Path("runs/scores.txt").write_text("".join(lines))
-        Path("idea.yaml").write_text(yaml.safe_dump(self.content, sort_keys=False))
-        result = run_minrl(arguments, self.folder, dict(os.environ))
-        assert result.returncode == code, result.stdout + result.stderr
-        return " ".join((result.stdout + result.stderr).split())
+        actual, printed = self._minrl(*arguments)
+        assert actual == code, printed
+        return " ".join(printed.split())
 
-    def work(self, *arguments, code=0):
-        return self.minrl("work", "idea.yaml", "--offline", "--allow-command", *arguments, code=code)
+    def sweep(self, *options, code=0):
+        self.trained = []
+        file = self._write_spec(**self.content, concurrency=self.machines)
+        return self.minrl("sweep", str(file), *options, *["--offline"] * ("--tracking-uri" not in options), code=code)
 
-    def take_trained(self):
-        """The seeds that each method and rate were trained with since the last call."""
-        file, seeds = Path("runs/trained.txt"), {}
-        for method, rate, seed in map(str.split, file.read_text().splitlines() if file.exists() else ()):
-            seeds.setdefault(f"{method} {rate}", []).append(int(seed))
-        file.unlink(missing_ok=True)
-        return seeds
+    def read_seeds(self, source="small"):
+        runs = open_study(source, self.sweep_dir.parent).runs
+        return group_seeds(zip(runs["variant"], runs[LR], runs["seed"], strict=True))
+
+    def run_jobs(self, schedule, on_tick):
+        while not schedule.is_over():
+            while schedule.start_next() is not None:
+                pass
+            if schedule.queue.running:
+                name = self.random.choice(list(schedule.queue.running))
+                schedule.finish(name, self._train(schedule.queue.running[name]))
+            on_tick()
+
+    def _train(self, job):
+        trial = job.identity.variant, job.config.optim.lr_scale, job.identity.seed
+        self.trained.append(trial)
+        if self.faults.get(trial) == "failed":
+            record_trial_failure(job.path, job.config.trainer.steps, "it crashed")
+            return "it crashed"
+        recorded(job)
+        record = TrialRecord(job.path)
+        score = {SCORE: compute_score(*trial)}
+        record.replace_metrics([replace(line, metrics={**line.metrics, **score}) for line in record.metric_lines()])
+        if trial in self.faults:
+            record.write_status(replace(record.status(), state=LifecycleState(self.faults[trial])))
+        return None
 
 
 @pytest.fixture
-def study(tmp_path, monkeypatch):
-    return Study(tmp_path, monkeypatch)
+def study(recorded_here, minrl, write_spec, monkeypatch):
+    study = Study(recorded_here, minrl, write_spec)
+    monkeypatch.setattr("minrl.sweeps.ray_tune.tuner.run_jobs", study.run_jobs)
+    return study
 
 
 def test_losing_values_get_two_seeds_and_added_seeds_go_to_the_best(study):
-    output = study.work()
-    assert study.take_trained() == {
-        **{f"old {rate}": [0, 1] for rate in (1, 4)},
-        **{f"new {rate}": [0, 1] for rate in (1, 2, 4, 16)},
-        "old 2": [0, 1, 2, 3],
-        "new 8": [0, 1, 2, 3],
-    }
-    assert "new is better than old" in output
-    status = study.minrl("status", "idea")
-    assert "20 done" in status
-    assert "old, lr=1 after 2 seeds: 10." in status
-    study.content["seeds"].append(4)
-    study.work()
-    assert study.take_trained() == {"old 2": [4], "new 8": [4]}
+    plan = study.sweep("--dry-run")
+    assert "16 to 56 to run" in plan  # 2 * (3 * 2 + 2), and 2 * 7 * 4
+    assert "continues with: 0.25, 0.5, 8, 16" in plan
+    summary = study.sweep()
+    assert group_seeds(study.trained) == NEEDED
+    print(summary)
+    for printed in (study.minrl("status", "small"),):
+        assert "raft, lr_scale=16 after 2 seeds" in printed
+        assert "points behind lr_scale=8" in printed
+    assert "20 trials, 20 done before, 0 to run" in study.sweep()
+    study.sweep("--add-seeds", "4")
+    assert group_seeds(study.trained) == {("grpo", 2): [4], ("raft", 8): [4]}
+
+
+@pytest.mark.parametrize("machines", [5, 40])
+def test_trials_that_ran_ahead_are_in_no_result(study, machines):
+    study.machines = machines
+    assert "small: 20 done" in study.sweep()
+    assert len(study.trained) > 20
+    assert study.read_seeds() == NEEDED
+    assert not has_work_for_jobs(SharedFolder(study.sweep_dir))
+    trials = json.loads(study.minrl("status", "small", "--json"))
+    assert [trial["standing"] for trial in trials] == ["done"] * 20
+    assert sum("dropped" in trial for trial in trials) == 12
+    assert "incomplete" not in study.minrl("compare", "small")
+
+
+def test_an_archive_has_the_race_and_continues_it(study, tmp_path):
+    study.machines = 9
+    study.sweep()
+    study.minrl("export", "small", "small.zip")
+    assert study.read_seeds(tmp_path / "small.zip") == NEEDED
+    assert "small: 20 done" in (status := study.minrl("status", "small.zip"))
+    assert "grpo, lr_scale=1 after 2 seeds" in status
+    study.minrl("init", "small.zip", "--out", "copy")
+    study.trained, options = [], ("--reuse", "small.zip", "--runs-dir", "copy/runs", "--offline")
+    assert " 0 to run" in study.minrl("sweep", "copy/small.yaml", *options, "--dry-run")
+    study.minrl("sweep", "copy/small.yaml", *options, "--add-seeds", "4")
+    assert group_seeds(study.trained) == {("grpo", 2): [4], ("raft", 8): [4]}
+
+
+def test_a_search_takes_the_trials_of_a_grid(study):
+    study.content |= {"name": "grid", "axes": {LR: [1, 2, 4, 8, 16]}, "search": None}
+    study.sweep()
+    study.content |= {"name": "small", "axes": None, "search": {LR: [1, 2, 4]}}
+    assert " 0 to run" in study.sweep("--dry-run")
+    study.sweep()
+    assert (study.trained, study.read_seeds()) == ([], NEEDED)
+
+
+def test_a_value_that_diverges_or_crashes_gets_no_more_seeds(study):
+    study.content |= {"variants": {"grpo": ["algorithm=grpo"]}, "search": {LR: [0.5, 1, 2, 4, 8]}}
+    study.faults = {("grpo", 8, 0): "diverged", ("grpo", 4, 0): "failed"}
+    study.sweep(code=1)
+    assert [group_seeds(study.trained)["grpo", rate] for rate in (2, 4, 8)] == [[0, 1, 2, 3], [0], [0]]
+    assert "lr_scale=8 after 1 seed: seed 0 diverged" in study.minrl("status", "small")
+    del study.faults["grpo", 4, 0]
+    study.sweep()
+    assert group_seeds(study.trained) == {("grpo", 4): [0, 1]}
+
+
+def test_a_trial_that_failed_ahead_of_the_race_is_no_failure(study):
+    study.machines, study.faults = 40, {("grpo", rate, seed): "failed" for rate in (1, 4) for seed in (2, 3)}
+    assert "small: 20 done" in study.sweep()
+    assert study.faults.keys() <= set(study.trained)
+
+
+def test_a_lost_record_is_restored_and_retraining_starts_again(study):
+    study.content["variants"] = {"grpo": ["algorithm=grpo"]}
+    study.sweep()
+    (study.sweep_dir / "search.json").write_text("{")
+    assert len(read_ledger(study.sweep_dir)) == 8
+    study.sweep()
+    assert "incomplete" not in study.minrl("compare", "small")
+    for _ in range(2):
+        study.sweep("--retrain")
+        assert len(study.trained) == 8
+
+
+def test_added_values_end_at_the_limit_and_before_an_invalid_one(study):
+    study.content |= {"search": {LR: [1, 2], "optim.min_lr_ratio": [0.3, 0.6]}, "search_beyond": 1}
+    study.content["variants"] = {"grpo": ["algorithm=grpo", "optim.schedule=cosine"]}
+    plan = study.sweep("--dry-run")
+    assert f"{LR} continues with: 0.5, 4 " in plan
+    assert "min_lr_ratio continues with: 0.15 " in plan
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        ({"axes": {"raft": {LR: [1, 2]}}}, "under both axes and search"),
+        ({"search": None, "search_by": "pass@k"}, "search_by needs the key search"),
+        ({"search_by": "acuracy"}, "did you mean 'accuracy'"),
+        ({"search": {"rafd": {LR: [1, 2]}}}, "search.rafd must be a list"),
+        ({"search": {LR: [1, 1]}}, "are the same trial"),
+        ({"search": {LR: 3}}, "search"),
+    ],
+)
+def test_mistakes_in_the_file(study, content, message):
+    study.content |= content
+    assert message in study.sweep(code=2)
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("store_of_runs")
+def test_mlflow_alone_gives_the_same_runs(study):
+    study.machines, uri = 9, default_tracking_uri(study.sweep_dir.parent)
+    study.sweep("--tracking-uri", uri)
+    study.minrl("sync", "small")
+    runs = load_sweep_runs(uri, "small")
+    assert (len(runs.runs), runs.missing) == (20, ())
+
+
+@pytest.mark.long
+def test_a_worker_races_a_command_by_its_loss(minrl, tmp_path):
+    (tmp_path / "idea.yaml").write_text("""
+name: idea
+command: echo '{{"step":1,"accuracy":0.{lr},"eval_loss":'$((({lr} - 4) * ({lr} - 4))).0{seed}'}}' > {dir}/log.jsonl
+metrics: jsonl
+variants: {mine: {}}
+search: {lr: [2, 4]}
+search_by: eval_loss
+seeds: [0, 1, 2]
+""")
+    code, printed = minrl("work", "idea.yaml", "--offline", "--allow-command")
+    assert code == 0, printed
+    rows = read_ledger(tmp_path / "runs" / "idea")
+    assert [(row.axes["lr"], row.state) for row in rows if row.seed == 2] == [(4, "done")]
+    assert sorted(row.axes["lr"] for row in rows if row.seed == 0) == [2, 4, 8]

@@ -1,1 +1,1 @@
-"""Searches the best settings for each variant of a sweep. The search is itself an ordinary sweep over a grid."""
+"""`minrl tune`: writes a copy of a sweep file that has a `search`. The sweep itself does the rest."""

@@ -1,9 +1,8 @@
-"""Writes the sweep file in which each variant has its own best settings."""
+"""Writes the sweep file with the search."""
 
-from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from itertools import chain, count
 from pathlib import Path
+from typing import Any
 
 import yaml
 
@@ -11,9 +10,32 @@ from minrl.analysis.runs.tuning import TUNED_SUFFIX
 from minrl.config.compose import override_key
 from minrl.core.errors import ConfigError
 from minrl.core.outputs import has_edits, write_output
-from minrl.core.values import read_yaml
+from minrl.core.values import UnquotedScalar, format_scalar, read_yaml
+from minrl.sweeps.file.search_keys import filter_axes
 from minrl.sweeps.file.spec import SweepSpec, list_built_in_modules
-from minrl.sweeps.grid.values import TuningRecord
+
+_MARKER = "chosen by `minrl tune`"
+
+
+class _VerbatimDumper(yaml.SafeDumper):
+    """Writes values as their file had them, with or without quotes. A command gets each number in its spelling."""
+
+    def represent_data(self, data: Any) -> yaml.Node:
+        if isinstance(data, list | dict):
+            return super().represent_data(data)
+        if isinstance(data, str) and not isinstance(data, UnquotedScalar):
+            return yaml.ScalarNode("tag:yaml.org,2002:str", str(data), style='"')
+        text = str(data if isinstance(data, str) else format_scalar(data)) or "null"
+        return yaml.ScalarNode(self.resolve(yaml.ScalarNode, text, (True, False)), text)  # type: ignore[no-untyped-call]
+
+    def represent_dict(self, data: Any) -> yaml.MappingNode:
+        node = super().represent_dict(data)
+        for key, _ in node.value:
+            key.style = None
+        return node
+
+
+_VerbatimDumper.add_representer(dict, _VerbatimDumper.represent_dict)
 
 
 def choose_tuned_file_path(spec: SweepSpec) -> Path:
@@ -24,7 +46,7 @@ def choose_tuned_file_path(spec: SweepSpec) -> Path:
     """
     folder = Path() if spec.is_built_in else spec.folder
     file = folder / f"{Path(spec.source).stem}{TUNED_SUFFIX}.yaml"
-    if file.exists() and "tuned" not in (read_yaml(file) or {}):
+    if file.exists() and _MARKER.encode() not in file.read_bytes():
         raise ConfigError(f"{file} was not written by `minrl tune`, which would overwrite it: rename it")
     for module in list_built_in_modules(spec):
         if (copy := folder / module.name).exists() and copy.read_bytes() != module.read_bytes():
@@ -36,29 +58,34 @@ def choose_tuned_file_path(spec: SweepSpec) -> Path:
     return next(path for path in chain([file], numbered) if not has_edits(path))
 
 
-def write_tuned_sweep_file(
-    spec: SweepSpec, file: Path, chosen: Mapping[str, Sequence[str]], tuned: TuningRecord
-) -> None:
-    """Writes the sweep of `spec` with the `chosen` overrides of each variant, and the record of the search."""
-    content = read_yaml(Path(spec.source))
-    content["name"] = f"{spec.name}{TUNED_SUFFIX}"
-    content["variants"] = {
-        label: _merge_overrides(spec.variants[label], overrides) for label, overrides in chosen.items()
+def write_tuned_sweep_file(spec: SweepSpec, file: Path) -> None:
+    """Writes the file that `spec` has come from, with what `search.add_search` has changed."""
+    assert spec.search is not None
+    settings, content = spec.search["settings"], read_yaml(Path(spec.source), as_text=True)
+    axes = content.pop("axes", None)
+    content |= {
+        "name": UnquotedScalar(spec.name),
+        "variants": {label: _remove_settings(entry, settings) for label, entry in content["variants"].items()},
+        "seeds": list(spec.seeds),
+        "search": filter_axes(spec.axes_to_dict(), settings, keep=True),
     }
-    if spec.program is not None and spec.overrides:  # as text, so that they keep their spelling
-        content["overrides"] = list(map(str, spec.overrides))
-    content.pop("axes", None)
-    content["tuned"] = replace(tuned, variants=content["variants"]).to_dict()
-    comment = f"# {spec.about}\n" if spec.about else ""
-    text = yaml.safe_dump(content, sort_keys=False, allow_unicode=True, width=120, default_flow_style=None)
+    if isinstance(axes, dict) and (other_axes := filter_axes(axes, settings, keep=False)):
+        content["axes"] = other_axes
+    if spec.search["by"] is not None:
+        content["search_by"] = spec.search["by"]
+    text = yaml.dump(
+        content, Dumper=_VerbatimDumper, sort_keys=False, allow_unicode=True, width=120, default_flow_style=None
+    )
     for module in list_built_in_modules(spec):
         write_output(file.with_name(module.name), module.read_bytes())
-    write_output(
-        file, f"{comment}# Each variant has its best {' and '.join(tuned.over)}, chosen by `minrl tune`.\n{text}"
-    )
+    about = f"# {spec.about}\n" if spec.about else ""
+    write_output(file, f"{about}# Each variant gets its best value of the search, {_MARKER}.\n{text}")
 
 
-def _merge_overrides(overrides: Sequence[str], chosen: Sequence[str]) -> list[str]:
-    """The variant's overrides with the chosen ones in place of earlier values."""
-    keys = {override_key(override) for override in chosen}
-    return list(map(str, [*(override for override in overrides if override_key(override) not in keys), *chosen]))
+def _remove_settings(variant: Any, settings: list[str]) -> Any:
+    """A variant is a list of overrides, a mapping or null."""
+    if isinstance(variant, dict):
+        return {name: value for name, value in variant.items() if name not in settings}
+    if isinstance(variant, list):
+        return [override for override in variant if override_key(override) not in settings]
+    return variant

@@ -90,10 +90,11 @@ def print_machine_plan(
     concurrency: int | None,
     price: GpuPrice | None,
     console: Console,
+    fewest: Sequence[PlannedTrial] | None = None,
 ) -> dict[TrialEstimate, list[str]]:
     """Prints what the trials need on `machine`, how many run at a time, and how long the `remaining` ones take.
 
-    Returns the estimates (`group_variants_by_estimate`).
+    fewest: those of `remaining` that a search needs at least. Returns the estimates (`group_variants_by_estimate`).
     """
     placed = [_with_machine_accelerator(machine, trial) for trial in trials]
     lacks_gpus = any(count_trial_gpus(trial.config) > machine.gpus * machine.nodes for trial in placed)
@@ -122,6 +123,11 @@ def print_machine_plan(
         return _describe_machine_use(changed, to_run, needs, machine, concurrency, price)
 
     lines = describe(placed, grouped) if can_start(grouped) else []
+    if lines and fewest is not None and len(fewest) < len(remaining):
+        names = {trial.directory for trial in fewest}
+        to_run = [trial for trial in placed if trial.directory in names]
+        of_fewest = _describe_machine_use(placed, to_run, grouped, machine, concurrency, price)
+        lines += [f"with the search's fewest trials, {len(fewest)}: {line}" for line in of_fewest if line not in lines]
     lines += _describe_remedies(placed, grouped, machine, describe)
     if lines and remaining and all(need.seconds for need in grouped):
         lines.append(FORECAST_NOTE)

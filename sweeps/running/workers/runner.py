@@ -8,7 +8,7 @@ from functools import partial
 
 from minrl.core.nonfatal import open_display
 from minrl.records.submissions import SubmissionRecord
-from minrl.sweeps.planning.ledger import FINISHED_STATES
+from minrl.sweeps.planning.ledger import FINISHED_STATES, select_needed_rows
 from minrl.sweeps.progress.logs import SWEEP_LOG, SweepLog, save_output
 from minrl.sweeps.running.central_mirror import lock_sqlite_store
 from minrl.sweeps.running.ending import finish_sweep
@@ -71,7 +71,7 @@ class WorkerRunner(Runner):
     def run(self, sweep: PlannedSweep, record: SubmissionRecord) -> int:
         shared, console, spec = self.shared, self.console, sweep.spec
         if not self.options.follows and sweep.is_finished and record in sweep.history.submissions[:1]:
-            console.print(f"{spec.name}: all {len(sweep.trials)} trials have ended, so nothing is left to train")
+            console.print(f"{spec.name}: all {len(sweep.needed_rows)} trials have ended, so nothing is left to train")
             self._finish_what_is_left(sweep, record)
             return 0
         options, tracking = open_tracking(self.options, shared.path, record.plan, console)
@@ -110,7 +110,7 @@ class WorkerRunner(Runner):
         """Does what the last worker has not done if it was killed after the last trial. It notifies nobody again."""
         if is_sweep_running(self.shared):
             return
-        rows = sweep.read_rows()
+        rows = select_needed_rows(sweep.read_rows(), sweep.search)
         clean_up_after_trials(sweep.sweep_dir, rows, time.time(), self.console)
         options, tracking = open_tracking(self.options, sweep.sweep_dir, record.plan, self.console)
         with lock_sqlite_store(options.uri):

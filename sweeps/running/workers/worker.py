@@ -43,7 +43,8 @@ class SweepWorker:
     """Leases the free trials of a sweep, and trains one after another."""
 
     def __init__(self, queue: JobQueue, shared: SharedFolder, presence: WorkerPresence, console: Console) -> None:
-        self.failed = False  # whether a trial has failed here for good, or this worker is set aside
+        self._failed: set[str] = set()  # the trials that have failed here for good
+        self._is_set_aside = False
         self._queue, self._sweep, self._options = queue, queue.sweep, queue.options
         self._presence = presence
         self._warnings: set[str] = set()
@@ -56,6 +57,11 @@ class SweepWorker:
         if list_live_workers(shared) == [presence.name]:
             with warn_on_error(PROGRESS_DISPLAY):
                 self._progress.save_timing(shared.path)
+
+    @property
+    def failed(self) -> bool:
+        """Whether this worker is set aside, or a trial that the sweep still needs has failed here."""
+        return self._is_set_aside or not self._failed.isdisjoint(self._queue.jobs)
 
     def run(self, log: Console | None) -> None:
         """Trains trials until others train all that are left, or until this worker is to stop."""
@@ -100,7 +106,7 @@ class SweepWorker:
             return TrialAvailability.unclear
         if is_set_aside:
             self._console.print(SET_ASIDE_MESSAGE)
-            self.failed = True
+            self._is_set_aside = True
         return TrialAvailability.over
 
     def _check_availabilities(
@@ -248,9 +254,9 @@ class SweepWorker:
         if self._record_failure(trial.directory, error):
             self._console.print(f"{row.name} failed before its first step, and is tried elsewhere", soft_wrap=True)
             return
-        if not self.failed:
+        if not self._failed:
             notify_of_failure(self._options.notify, trial.identity, trial.config, error)
-        self.failed = True
+        self._failed.add(trial.directory)
 
     def _run_in_process(self, trial: PlannedTrial, process: TrialProcess, view: NonfatalView) -> TrialProcessResult:
         """Trains the trial's base model if it is missing, and then the trial in its process."""

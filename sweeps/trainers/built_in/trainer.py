@@ -1,6 +1,6 @@
 """minrl's own trainer."""
 
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from functools import cache
@@ -63,6 +63,11 @@ class BuiltInTrainer(Trainer):
 
     def check_data(self, config: TrialConfig) -> Sequence[str]:
         return summarize_data(config).notes
+
+    def check_metric(self, name: str, evaluations: Collection[str]) -> None:
+        from minrl.sweeps.trainers.built_in.metric_names import check_metric_name  # it needs pandas
+
+        check_metric_name(name, evaluations)
 
     def list_warnings(self, config: TrialConfig, trains_here: bool = True) -> list[str]:
         return list_setting_warnings(config, trains_here)

@@ -117,8 +117,7 @@ def _list_outside_settings(
     for key, value in _flatten_single_settings(spec.overrides).items():
         if key not in own_values and key not in axis_values:
             yield _OutsideSetting(key, value, is_axis=False)
-    if not spec.is_tuning:
-        yield from (_OutsideSetting(key, value, is_axis=True) for key, value in axis_values.items())
+    yield from (_OutsideSetting(key, value, is_axis=True) for key, value in axis_values.items())
 
 
 def _flatten_single_settings(overrides: Sequence[str]) -> dict[str, Any]:

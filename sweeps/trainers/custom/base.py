@@ -78,8 +78,7 @@ class CustomTrainer(Trainer):
                 yield GridCell(variant, labels, {seed: replace(config, seed=seed) for seed in seeds}, settings)
 
     def _build_config(self, grid: SweepGrid, settings: Sequence[str]) -> TrialConfig:
-        tuning = ["evaluation.tuning=true"] if grid.is_tuning else []
-        config = compose([f"model.path={PLACEHOLDER_MODEL}", *grid.resource_overrides, *tuning])
+        config = compose([f"model.path={PLACEHOLDER_MODEL}", *grid.resource_overrides])
         values = {name: value for name, _, value in (setting.partition("=") for setting in settings)}
         trainer = replace(config.trainer, steps=0, stop_at=dict(grid.stop.at_least), stop_below=dict(grid.stop.below))
         return replace(config, program=replace(self.program, values=values), trainer=trainer)

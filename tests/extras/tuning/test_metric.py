@@ -1,6 +1,5 @@
 """A wrong --metric is found before any trial is trained."""
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -8,7 +7,6 @@ import pytest
 from minrl.api.sweeping import SweepRequest
 from minrl.api.tuning import run_tuning
 from minrl.core.errors import ConfigError
-from minrl.extras.tuning.metric import check_tuning_metric
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
 
 
@@ -16,7 +14,7 @@ from minrl.sweeps.file.spec import find_sweep_file, load_spec
     "metric", ["pass@k", "PASS@4", "greedy", "accuracy", "reward", "end_score", "val/all/pass_at_4", "warm:pass@k"]
 )
 def test_names_that_a_trial_may_log_are_accepted(metric: str) -> None:
-    check_tuning_metric(metric, replace(load_spec(find_sweep_file("demo")), evaluations={"warm": ()}))
+    load_spec(find_sweep_file("demo")).trainer.check_metric(metric, ["warm"])
 
 
 @pytest.mark.parametrize(

@@ -24,7 +24,7 @@ def test_a_killed_search_resumes_and_its_file_runs_unchanged(
     start: Callable[..., Started],
 ) -> None:
     """The first trials run with Ray, and the others in this process."""
-    command, tuning = ("tune", str(write_spec()), "--seeds", "1000"), trained_here / "small_tuning"
+    command, tuning = ("tune", str(write_spec()), "--seeds", "1000"), trained_here / "small_tuned"
     process, begun = start(*command), time.monotonic()
     while not (tuning / "plan.json").exists() or all(row.state is not TrialState.done for row in read_ledger(tuning)):
         assert process.poll() is None, process.communicate()[0]
@@ -33,20 +33,15 @@ def test_a_killed_search_resumes_and_its_file_runs_unchanged(
     process.kill()
     process.communicate(timeout=TIMEOUT_S)
     done = sum(row.state is TrialState.done for row in read_ledger(tuning))
-    assert 1 <= done < 6
+    assert 1 <= done < len(read_ledger(tuning))
 
     code, printed = minrl(*command)
     assert code == 0, printed
-    assert f"small_tuning: 6 trials, {done} done before" in printed
-    tuned = load_spec(tmp_path / "small_tuned.yaml")
-    assert tuned.tuned is not None
-    assert tuned.tuned.cost["trials"] == 2 * len(tuned.tuned.over["optim.lr_scale"])
-    assert tuned.tuned.cost["generated_tokens"] > 0
+    assert f"{done} done before" in printed
+    assert load_spec(tmp_path / "small_tuned.yaml").seeds[0] == 1000
+    finished = {row.trial_id: row.updated_at for row in read_ledger(tuning)}
 
     code, printed = minrl("sweep", "small_tuned.yaml")
+    assert (code, {row.trial_id: row.updated_at for row in read_ledger(tuning)}) == (0, finished), printed
+    code, printed = minrl("compare", "small_tuned", "--against", "grpo")
     assert code == 0, printed
-    code, printed = minrl("report", "small_tuning", "--out", "tuning.html")
-    assert code == 0, printed
-    code, printed = minrl("compare", "small_tuning", "--against", "grpo")
-    assert code == 2
-    assert "the runs of small_tuning have chosen settings, so they cannot test them" in printed

@@ -487,8 +487,8 @@ def test_tune_chooses_a_value_of_the_command_for_each_variant(tmp_path, minrl_pr
     )
     assert code == 0, printed
     values = [trial.config.program.values for trial in expand_to_trials(load_spec(tmp_path / "s_tuned.yaml"))]
-    assert [(each["lr"], each["note"]) for each in values] == [("0.2", "1.10"), ("0.3", "1.10")]
-    assert minrl_process("compare", "s_tuning", "--against", "a")[1].count("have chosen settings")
+    assert {each["note"] for each in values} == {"1.10"}
+    assert "0.2 for a; 0.3 for b" in " ".join(minrl_process("compare", "s_tuned", "--against", "a")[1].split())
 
 
 @pytest.mark.thorough
