@@ -14,7 +14,8 @@ from contextlib import nullcontext
 from pathlib import Path
 from statistics import median
 
-from minrl.config import ProgramConfig, TrialConfig
+from minrl.config import TrialConfig
+from minrl.config.schema import ProgramConfig
 from minrl.records.directory import ORIGIN_FILE, TrialIdentity, TrialRecord
 from minrl.sweeps.trainers.custom.command_origin import WATCH_VARIABLE, CommandOrigin
 from minrl.sweeps.trainers.custom.process import start_guarded_command

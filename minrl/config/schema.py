@@ -32,8 +32,33 @@ from minrl.config.choices import (
     ToolErrors,
 )
 from minrl.config.evaluation import EvaluationConfig
-from minrl.config.external_trainer import ProgramConfig
 from minrl.config.model import BaseRecipe, ModelConfig, SftRecipe, parse_variant_at_step
+
+
+@dataclass
+class ProgramConfig:
+    """Your trainer instead of minrl's. Only a sweep file with the key `command` sets these."""
+
+    command: str | None = None
+    """The command that trains, with its settings in braces."""
+    resume: str | None = field(default=None, metadata=OPERATIONAL)
+    """The command that continues an interrupted trial."""
+    metrics: str | None = field(default=None, metadata=OPERATIONAL)
+    """Kind of the logs that it writes, and where."""
+    folder: str = field(default=".", metadata=OPERATIONAL)
+    """Where it runs: the folder of the sweep file."""
+    values: dict[str, str] = field(default_factory=dict)
+    """The settings that the command names."""
+    evaluate: str | None = field(default=None, metadata=OPERATIONAL)
+    """The command that evaluates the trained model."""
+    grace: float | None = field(default=None, metadata=OPERATIONAL)
+    """Seconds between SIGTERM and SIGKILL."""
+    time_limit: float | None = field(default=None, metadata=OPERATIONAL)
+    """Seconds after which an attempt fails."""
+    silence: float | None = field(default=None, metadata=OPERATIONAL)
+    """Seconds without output or metrics after which an attempt counts as hung."""
+    hides_gpus: bool = field(default=False, metadata=OPERATIONAL)
+    """Whether the sweep file asks for no GPU, so that the command sees none."""
 
 
 @dataclass
@@ -392,6 +417,7 @@ class TrialConfig:
     tracking: TrackingConfig = field(default_factory=TrackingConfig)
 
 
+CHOICE_SECTIONS = ("scale", "program")  # they record how the other settings and the trainer were chosen
 START_FROM_KEY, TRUNKS_KEY = "trainer.start_from", "trainer.trunks"
 
 

@@ -46,7 +46,7 @@ UNUSED_BY_EVALUATE: UnusedSettings = {
     "model": "the model is the one that is named first, MODEL",
     "engine.dtype": None,
     "engine.threads": None,
-    **dict.fromkeys(("algorithm", "optim", "trainer", "engine", "program", "tracking"), _NOT_TRAINED),
+    **dict.fromkeys(("algorithm", "optim", "trainer", "engine", "tracking"), _NOT_TRAINED),
     **_RESOURCES,
 }
 UNUSED_BY_BASE: UnusedSettings = {
@@ -57,7 +57,7 @@ UNUSED_BY_BASE: UnusedSettings = {
     "optim.lr": "write model.base.lr, or model.sft.lr for a given model",
     **dict.fromkeys((f"rollout.max_{name}" for name in ("response_length", "prompt_length", "tokens_in_flight")), None),
     "rollout": "to sample in another way, run `minrl evaluate` on the base model's folder",
-    **dict.fromkeys(("algorithm", "optim", "trainer", "engine", "evaluation", "program", "tracking"), _NOT_TRAINED),
+    **dict.fromkeys(("algorithm", "optim", "trainer", "engine", "evaluation", "tracking"), _NOT_TRAINED),
     **_RESOURCES,
 }
 

@@ -333,7 +333,7 @@ class TrialRecord:
     def has_steps(self, last: int) -> bool:
         """Whether the file has an intact line for every step from 0 to `last`.
 
-        A custom trainer logs any steps, so only the last one is required.
+        A trial that plans no steps may log any, so only the last one is required.
         """
         try:
             lines = read_bytes(self.path / "metrics.jsonl").split(b"\n")
@@ -348,7 +348,7 @@ class TrialRecord:
             return steps >= set(range(last + 1))
         with suppress(DamagedError, FileNotFoundError):
             is_intact = len(steps) == len([line for line in lines if line])
-            return bool(self.environment().get(PROGRAM_KEY)) and is_intact and (last in steps or not last)
+            return not self.config().trainer.steps and is_intact and (last in steps or not last)
         return False
 
     def repair_metrics(self) -> list[MetricLine]:

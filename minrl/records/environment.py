@@ -5,6 +5,8 @@
 
 from typing import Any, NotRequired, TypedDict
 
+FIELDS_WITH_SETTINGS = ("program", "changes", "given")  # they can have secrets
+
 
 class StoredInputs(TypedDict):
     hashes: dict[str, str]  # of the data and the custom code, by label

@@ -7,6 +7,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from minrl.config import TrialConfig
 from minrl.core.masking import mask_certain_secrets
 from minrl.core.values import parse_scalar
 from minrl.records.environment import TrialEnvironment
@@ -34,6 +35,15 @@ def read_hidden_edits(environment: TrialEnvironment) -> dict[str, Any]:
         for key, (old, new) in change.get("settings", {}).items():
             former |= find_hidden_edits({key: old}, {key: new})
     return former
+
+
+def find_unrecorded_edits(submitted: Mapping[str, Any], config: TrialConfig) -> dict[str, Any]:
+    """`read_hidden_edits` for the trials of commands, which record no changes. submitted: their first settings."""
+    before, after = (
+        {f"program.values.{name}": value for name, value in values.items()}
+        for values in (submitted.get("program", {}).get("values", {}), config.program.values)
+    )
+    return find_hidden_edits(before, after)
 
 
 def _was_suspect(key: str, value: object) -> bool:

@@ -9,15 +9,12 @@ import yaml
 from minrl.core.files import CHECKSUM_KEY
 from minrl.core.masking import find_secrets, mask_digest, mask_secrets
 from minrl.records.directory import (
-    PROGRAM_KEY,
     TrialIdentity,
     TrialRecord,
     parse_config_yaml,
 )
-from minrl.records.environment import TrialEnvironment
+from minrl.records.environment import FIELDS_WITH_SETTINGS, TrialEnvironment
 from minrl.records.plan import Plan
-
-_SETTING_KEYS = (PROGRAM_KEY, "changes", "given")  # the entries of environment.json that can have secrets
 
 
 def read_masked_file(record: TrialRecord, file: Path) -> bytes:
@@ -28,7 +25,7 @@ def read_masked_file(record: TrialRecord, file: Path) -> bytes:
         return content if (masked := mask_secrets(config)) == config else yaml.dump(masked, sort_keys=False).encode()
     if file == record.path / "environment.json":
         environment = json.loads(content)
-        has_secrets = record.read_secrets() or find_secrets([environment.get(key) for key in _SETTING_KEYS])
+        has_secrets = record.read_secrets() or find_secrets([environment.get(key) for key in FIELDS_WITH_SETTINGS])
         return json.dumps(mask_environment(environment), indent=1).encode() if has_secrets else content
     if file.parent == record.path and file.suffix == ".json":
         return content
@@ -44,7 +41,7 @@ def mask_file_content(record: TrialRecord, content: bytes, is_python: bool = Fal
 def mask_environment(environment: TrialEnvironment) -> TrialEnvironment:
     """It has no checksums, because guesses of a secret could be tried on them."""
     masked = {
-        key: mask_secrets(value) if key in _SETTING_KEYS else value
+        key: mask_secrets(value) if key in FIELDS_WITH_SETTINGS else value
         for key, value in environment.items()
         if key not in (CHECKSUM_KEY, "config_crc32")
     }

@@ -23,7 +23,7 @@ from minrl.records.place import read_trial_place
 HEARTBEAT_TIMEOUT_S = 180.0  # an owner on another host counts as gone after this long without a heartbeat
 HEARTBEAT_S = 30.0  # a status is written only after a step, and a step or an evaluation can take longer
 POLL_INTERVAL_S = 0.5  # readers see what a trial is doing after this delay at most
-COMMAND_LOCK_FILE = ".command.lock"  # in the trial's directory: the processes of a custom trainer lock it
+SUBPROCESS_LOCK_FILE = ".command.lock"  # in the trial's directory: subprocesses that may outlive the trial lock it
 HEARTBEAT_FILE = (
     "alive"  # a file in the trial's directory, which its owner locks, touches, and writes its current phase to
 )
@@ -184,10 +184,10 @@ def _last_heartbeat_time(status: TrialStatus, trial: Path) -> float:
         return status.updated_at
 
 
-def is_command_running(path: Path) -> bool:
-    """Whether a process of the custom trainer of the trial in `path` is left."""
+def has_live_subprocess(path: Path) -> bool:
+    """Whether a subprocess of the trial in `path` is left."""
     try:
-        with open(path / COMMAND_LOCK_FILE) as lock:
+        with open(path / SUBPROCESS_LOCK_FILE) as lock:
             acquire_file_lock(lock, wait=False, shared=True)
     except OSError as error:
         return isinstance(error, BlockingIOError)

@@ -23,7 +23,6 @@ from minrl.records.directory import (
     END_FILES,
     MIRROR_FILE,
     ORIGIN_FILE,
-    PROGRAM_KEY,
     RESULT_FOLDERS,
     LifecycleState,
     TrialIdentity,
@@ -93,7 +92,7 @@ def _infer_end(record: TrialRecord) -> TrialStatus:
     lines = record.metric_lines()
     step = steps = max((line.step for line in lines), default=0)
     with suppress(DamagedError, FileNotFoundError):
-        steps = step if PROGRAM_KEY in record.environment() else record.config().trainer.steps
+        steps = record.config().trainer.steps or step
     ended_at = (record.path / CHECKSUMS_FILE).stat().st_mtime
     started_at = lines[0].timestamp_ms / 1000 if lines else ended_at
     metrics = {key: value for line in lines for key, value in line.metrics.items() if abs(value) < float("inf")}

@@ -79,7 +79,7 @@ def select_in_existing_sweep(spec: SweepSpec, changes: SweepChanges, plan: Plan)
 def apply_sweep_changes(spec: SweepSpec, changes: SweepChanges) -> tuple[SweepSpec, list[str]]:
     """The changed sweep, and a note for everything else that had to change. Raises `ConfigError` for a mistake."""
     if replace(changes, seeds=None, variants=()) != NO_CHANGES:
-        spec.trainer.require_settings(spec, "this option", "only --seeds and --variants apply, so edit its file")
+        spec.trainer.require_settings(spec.source, "this option", "only --seeds and --variants apply, so edit its file")
     scale, settings = _split_scale_from_settings(changes)
     notes: list[str] = []
     if changes.variants:

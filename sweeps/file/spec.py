@@ -7,11 +7,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from minrl.config import ProgramConfig
 from minrl.config.compose import (
     list_checker_task_overrides,
 )
 from minrl.config.model import parse_variant_at_step
+from minrl.config.schema import ProgramConfig
 from minrl.core.encodings import decode_text
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import parse_user_path
@@ -35,7 +35,7 @@ from minrl.sweeps.grid.values import (
     parse_tuning_record,
 )
 from minrl.sweeps.trainers.interface import Trainer
-from minrl.sweeps.trainers.registry import BUILT_IN, choose_trainer, reject_keys_of_other_trainers
+from minrl.sweeps.trainers.registry import DEFAULT_TRAINER, choose_trainer, reject_keys_of_other_trainers
 from minrl.trainer.custom_code.loading import find_module_file, split_function_names
 
 STARTER_SWEEPS = ("demo", "quickstart", "dapo_parts", "ablations_asdiv", "paper_small")  # those that a new user needs
@@ -83,7 +83,7 @@ class SweepSpec(SweepGrid):
     upload: tuple[str, ...] = field(default=(), kw_only=True)
     evaluations: Mapping[str, tuple[str, ...]] = field(default_factory=dict, kw_only=True)
     edit_notes: tuple[str, ...] = field(default=(), kw_only=True)
-    trainer: Trainer = field(default=BUILT_IN, kw_only=True)
+    trainer: Trainer = field(default=DEFAULT_TRAINER, kw_only=True)
 
     @property
     def program(self) -> ProgramConfig | None:

@@ -9,7 +9,6 @@ from functools import cache, cached_property
 from pathlib import Path
 from typing import NamedTuple
 
-from minrl.config import TrialConfig
 from minrl.core.code_copy import CodeCopy, read_from_copy
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.file_versions import (
@@ -34,20 +33,15 @@ from minrl.records.origin_differences import (
 )
 from minrl.records.plan import EMPTY_PLAN, Plan
 from minrl.records.submissions import load_code
-from minrl.sweeps.planning.code import list_code_files, use_kept_code
+from minrl.sweeps.planning.code import get_files_key, use_kept_code
 from minrl.sweeps.planning.history import SweepHistory
 from minrl.sweeps.planning.ledger import list_trial_folders
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.planning.unseen_edits import list_new_shards, list_stale_caches
-from minrl.sweeps.trainers.custom.command_files import list_command_files, list_command_paths
-from minrl.trainer.custom_code.dependencies import list_parameter_files
-from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.recording.added_functions import has_only_gained_functions
 from minrl.trainer.recording.origin_recorder import (
     LIBRARIES,
     describe_project,
-    describe_setup_versions,
-    find_trial_root,
 )
 from minrl.trainer.recording.packages import SiteFolder, read_package_versions
 from minrl.trainer.recording.project_files import (
@@ -120,30 +114,30 @@ class ProjectEdits:
     def accepts_edits(self, folder: Path, trial: PlannedTrial, relatives: Collection[str] | None) -> bool:
         """Whether the trial in this folder stands for `trial`, although its inputs have other bytes now.
 
-        This holds if its origin shows the edits, and the user accepts them or has done so before. For a custom trainer,
-        it also holds if only comments were edited.
+        This holds if its origin shows the edits, and the user accepts them or has done so before. It also holds if
+        only comments were edited, for inputs whose hashes cover these.
 
         relatives: an earlier acceptance counts only if it has kept a trial with one of these ids. None for all.
         """
-        config, is_custom_trainer = trial.config, trial.config.program.command is not None
+        files = trial.files
         may_accept = bool(self._accept) and folder.name in self._planned
-        if not (is_custom_trainer or may_accept or self._earlier_edits) or (origin := read_origin(folder)) is None:
+        if not (files.hashes_comments or may_accept or self._earlier_edits) or (origin := read_origin(folder)) is None:
             return False
-        root = self._find_root(config)
+        root = self._find_root(trial)
         with use_kept_code(trial):
-            paths = _list_input_files(trial)
+            paths = files.list_recipe_files()
             names = {name_project_file(path, root) for path in paths}
             by_path = read_file_versions([locate_project_file(name, root) for name in names])
             versions = {name: by_path[locate_project_file(name, root)] or ABSENT for name in names}
-            setup = describe_setup_versions(config, root)
+            setup = files.describe_setup()
         # A stored version may cover only the ends of a huge file.
         is_sampled = any(os.path.isfile(path) and os.path.getsize(path) > MAX_READ_BYTES for path in paths)
-        if is_custom_trainer and not names <= origin.named:
+        if files.hashes_comments and not names <= origin.named:
             return False
         present = Origin(start_histories(versions), start_histories(_without_libraries(setup)))
         started = TrialOrigin("", Origin(origin.files, origin.setup))
         if not self._list_differing(started, present, ()):
-            return is_custom_trainer and not is_sampled
+            return files.hashes_comments and not is_sampled
         earlier = [edit for edit in self._earlier_edits if relatives is None or set(edit.kept) & set(relatives)]
         unequal = self._list_differing(started, present, earlier)
         return all(may_accept and self._is_accepted_now(name) for name in unequal)
@@ -177,11 +171,10 @@ class ProjectEdits:
         )
 
     def _list_stale_caches(self, trials: Sequence[PlannedTrial], kept: Sequence[KeptTrial]) -> list[StaleCache]:
-        """A retired trial may have written them. Only a custom trainer's outputs have versions."""
-        config = next((trial.config for trial in trials if trial.config.program.command is not None), None)
-        if config is None:
+        """A retired trial may have written them."""
+        if not trials:
             return []
-        root, folders = self._find_root(config), {entry.trial.directory for entry in kept}
+        root, folders = self._find_root(trials[0]), {entry.trial.directory for entry in kept}
         retired = (read_origin(folder) for folder in list_trial_folders(self._sweep_dir) if folder.name not in folders)
         origins = [*(entry.origin for entry in kept), *filter(None, retired)]
 
@@ -216,8 +209,11 @@ class ProjectEdits:
 
     def _list_named_files(self, trials: Sequence[PlannedTrial]) -> frozenset[str]:
         """A new file that a variant names is a difference that the sweep file asks for."""
-        paths = {path for trial in trials if trial.config.program.command for path in _list_files_of_commands(trial)}
-        return frozenset(name_project_file(path, self._find_root(trials[0].config)) for path in paths)
+        paths: set[Path] = set()
+        for trial in {get_files_key(trial): trial for trial in trials}.values():
+            with use_kept_code(trial):
+                paths.update(trial.files.list_named_files())
+        return frozenset(name_project_file(path, self._find_root(trials[0])) for path in paths)
 
     @staticmethod
     def _list_differing(
@@ -230,7 +226,7 @@ class ProjectEdits:
         """The files that may be new to a trial: those that others have read, and those that the user accepts."""
         if not kept:
             return set()
-        root = self._find_root(kept[0].trial.config)
+        root = self._find_root(kept[0].trial)
         paths = [path for value in self._accept for path in (Path(value).expanduser(), root / value)]
         accepted = (file for path in paths for file in (path, *path.rglob("*")) if file.is_file())
         read = {name for entry in kept if not entry.origin.is_whole_project for name in entry.origin.files}
@@ -239,16 +235,15 @@ class ProjectEdits:
     def _describe_present(self, entry: KeptTrial, further: Collection[str], compares_libraries: bool) -> Origin:
         """The origin that the trial would get now, if it read the same files, and those of `further` that are new."""
         trial, stored = entry.trial, entry.origin
-        config, root = trial.config, self._find_root(trial.config)
+        inputs, root = trial.files, self._find_root(trial)
         if stored.is_whole_project:
-            folders = list_command_paths(config, trial.identity.variant, config.program.command)
-            folders = [path for path in folders if path.is_dir()]
             with read_from_copy(trial.code):
-                origin, _ = describe_project(root, [*_list_files_of_commands(trial), *folders], self._project_files)
+                named = [*inputs.list_named_files(), *inputs.list_named_folders()]
+                origin, _ = describe_project(root, named, self._project_files)
         else:
             if trial.identity.point not in self._setups:
                 with use_kept_code(trial):
-                    self._setups[trial.identity.point] = describe_setup_versions(config, root)
+                    self._setups[trial.identity.point] = inputs.describe_setup()
             shards = list_new_shards(stored, root)
             paths = {name: locate_project_file(name, root) for name in {*stored.files, *further, *shards}}
             versions = {name: self._read_version(paths[name], trial.code) for name in stored.files}
@@ -276,11 +271,11 @@ class ProjectEdits:
         ids_by_edit = defaultdict(list)
         for entry in kept:
             trial = entry.trial
-            if trial.config.program.command is not None:
+            if trial.files.hashes_comments:
                 continue
             earlier_code = self._load_last_code(trial)
             for path in trial.code:
-                name = name_project_file(path, self._find_root(trial.config))
+                name = name_project_file(path, self._find_root(trial))
                 versions = {version for _, version in entry.origin.files.get(name, ())}
                 versions |= {
                     self._read_version(path, code) or ABSENT for code in (trial.code, earlier_code) if path in code
@@ -300,7 +295,7 @@ class ProjectEdits:
                     for version in sorted(versions - {now.files[name][0][1]}):
                         ids_by_edit[name, version, now.files[name][0][1]].append(entry.trial.identity.trial_id)
         for (name, earlier, version), ids in ids_by_edit.items():
-            path = locate_project_file(name, self._find_root(kept[0].trial.config))
+            path = locate_project_file(name, self._find_root(kept[0].trial))
             if self._read_version(path, {}) == version and has_only_gained_functions(path, earlier):
                 yield AcceptedEdit(name, (earlier, version), tuple(ids))
 
@@ -317,8 +312,8 @@ class ProjectEdits:
         with read_from_copy({}):
             return read_project_files(self._root)
 
-    def _find_root(self, config: TrialConfig) -> Path:
-        self._root = self._root or find_trial_root(config)
+    def _find_root(self, trial: PlannedTrial) -> Path:
+        self._root = self._root or trial.files.root
         return self._root
 
     def _is_accepted_now(self, name: str) -> bool:
@@ -360,10 +355,10 @@ def list_changed_data(folder: Path, trial: PlannedTrial) -> list[str]:
     origin = read_origin(folder)
     if origin is None:
         return []
-    config, root = trial.config, find_trial_root(trial.config)
+    root = trial.files.root
     with use_kept_code(trial):
-        versions: dict[str, str | None] = {**describe_setup_versions(config, root)}
-        paths = _list_files_of_commands(trial) if config.program.command else list_parameter_files(config)
+        versions: dict[str, str | None] = {**trial.files.describe_setup()}
+        paths = trial.files.list_named_files()
         versions |= {name_project_file(path, root): read_file_version(str(path)) for path in paths}
     recorded = {name: history[0][1] for name, history in origin.histories.items() if name not in LIBRARIES}
     return [
@@ -374,30 +369,14 @@ def list_changed_data(folder: Path, trial: PlannedTrial) -> list[str]:
 def has_present_inputs(origin: Origin, trial: PlannedTrial) -> bool:
     """Whether the origin has the present version of all the trial's data, local models and code, under any name."""
     with use_kept_code(trial):
-        versions = {read_file_version(str(path)) for path in _list_input_files(trial)}
-        versions.update(
-            _without_libraries(describe_setup_versions(trial.config, find_trial_root(trial.config))).values()
-        )
+        versions = {read_file_version(str(path)) for path in trial.files.list_recipe_files()}
+        versions.update(_without_libraries(trial.files.describe_setup()).values())
     recorded = {history[0][1] for history in origin.histories.values()}
     return all(version and not recorded.isdisjoint((version, remove_version_detail(version))) for version in versions)
 
 
-def _list_input_files(trial: PlannedTrial) -> list[Path]:
-    """The files that the trial's command names, or its modules and the files in their parameters."""
-    config, variant = trial.config, trial.identity.variant
-    if config.program.command is not None:
-        return list_command_files(config, variant, config.program.command)
-    return [*list_code_files(config, variant), *(list_parameter_files(config) if has_custom_code(config) else ())]
-
-
 def _without_libraries(versions: Mapping[str, str]) -> dict[str, str]:
     return {name: version for name, version in versions.items() if name not in LIBRARIES}
-
-
-def _list_files_of_commands(trial: PlannedTrial) -> list[Path]:
-    program = trial.config.program
-    commands = (program.command, program.resume, program.evaluate)
-    return [path for text in commands for path in list_command_files(trial.config, trial.identity.variant, text)]
 
 
 def _list_open_edits(

@@ -17,13 +17,12 @@ _SCORING_KEYS = ("evaluation.mean_of_sets", "task.correct_by", "task.correct_fro
 
 
 def describe_evaluation_mismatches(trials: Sequence[PlannedTrial]) -> Iterator[str]:
-    """A line for each difference, with the setting that removes it. A custom trainer has its own settings."""
+    """A line for each difference, with the setting that removes it."""
     first_seed_trials = [trial for trial in trials if trial.config.seed == trials[0].config.seed]
-    built_in_trials = [trial for trial in first_seed_trials if trial.config.program.command is None]
-    variants = [trial.identity.variant for trial in built_in_trials]
+    variants = [trial.identity.variant for trial in first_seed_trials]
     settings = [
         {name: format_scalar(value) for name, value in flatten_config(trial.config).items()}
-        for trial in built_in_trials
+        for trial in first_seed_trials
     ]
     for quantity in SAMPLING_PARAMETERS:
         values = [effective_sampling_values(flat_config)[quantity] for flat_config in settings]

@@ -10,7 +10,7 @@ from minrl.config import TrialConfig
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.records.environment import TrialEnvironment
-from minrl.records.hidden_edits import find_hidden_edits
+from minrl.records.hidden_edits import find_unrecorded_edits
 from minrl.records.plan import EMPTY_PLAN, Plan, read_plan
 from minrl.records.submissions import SubmissionRecord, read_submissions
 from minrl.sweeps.planning.ledger import list_trial_folders
@@ -95,27 +95,20 @@ def read_stored_trials(history: SweepHistory) -> list[StoredTrial]:
             last_plan = history.plan if name in planned else submission and submission.plan
             inputs = read_planned_inputs(last_plan or EMPTY_PLAN, name, submission)
             if trial.environment and name in first_values:
-                trial = replace(
-                    trial, former=find_hidden_edits(first_values[name], _list_values(trial.config.program.values))
-                )
+                trial = replace(trial, former=find_unrecorded_edits(first_values[name], trial.config))
             stored.append(replace(trial, submitted_inputs=inputs, submission=submission, is_planned=name in planned))
     return stored
 
 
 def _read_first_values(history: SweepHistory) -> dict[str, Mapping[str, Any]]:
-    """The values with which a custom trainer's trials were first submitted, by folder. They record no changes."""
-    first = {}
+    """The settings with which trials were first submitted, by folder."""
+    first: dict[str, Mapping[str, Any]] = {}
     for record in history.submissions:
         cells = read_cell_settings(record.plan)
         for name, entry in record.entries.items():
-            program = cells.get(make_cell_key(entry["variant"], entry["axes"]), {}).get("program", {})
-            if program.get("values"):
-                first[name] = program["values"]
-    return {name: _list_values(values) for name, values in first.items()}
-
-
-def _list_values(values: Mapping[str, Any]) -> dict[str, Any]:
-    return {f"program.values.{name}": value for name, value in values.items()}
+            if content := cells.get(make_cell_key(entry["variant"], entry["axes"])):
+                first[name] = content
+    return first
 
 
 def read_stored_trial(folder: Path) -> StoredTrial | None:

@@ -28,7 +28,7 @@ from minrl.sweeps.planning.sameness import TrialComparer, read_stored_recipe
 from minrl.sweeps.planning.trials import PlannedTrial, with_id
 from minrl.trainer.recording.base_model import find_recorded_base_id
 from minrl.trainer.recording.data_versions import has_trained_on_lookalikes
-from minrl.trainer.recording.recipes import hash_recipe, list_hidden_edits, sketch_settings
+from minrl.trainer.recording.recipes import Recipe, hash_recipe, list_hidden_edits
 from minrl.trainer.recording.resuming import has_more_steps, why_results_outdated
 
 
@@ -43,6 +43,7 @@ def find_same_trials(
         same.append([own] if own is not None and not comparer.find_differences(own, trial) else [])
     taken = {found[0].folder for found in same if found}
     others = defaultdict(list)
+    sketch_settings = trials[0].recipe.sketch if trials else Recipe.sketch
     for candidate in stored:
         if candidate.folder not in taken:
             others[candidate.config.seed, sketch_settings(config_to_dict(candidate.config))].append(candidate)
@@ -129,7 +130,7 @@ def reject_hidden_edits(trials: Sequence[PlannedTrial], stored: Sequence[StoredT
         own = begun.get(trial.directory)
         if own is not None and (edits := list_hidden_edits(read_stored_recipe(own), trial.recipe)):
             raise ConfigError(
-                f"{trial.identity.run_name} was trained with another {edits[0].removeprefix('program.values.')} than "
+                f"{trial.identity.run_name} was trained with another {trial.trainer.name_setting(edits[0])} than "
                 "its submission has: run `minrl sweep` with the sweep's file to train it again"
             )
 

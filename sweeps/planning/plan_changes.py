@@ -24,6 +24,7 @@ from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, 
 from minrl.sweeps.planning.retraining import RETRAIN
 from minrl.sweeps.planning.sameness import read_stored_recipe
 from minrl.sweeps.planning.trials import PlannedTrial, read_plan
+from minrl.sweeps.trainers.interface import Trainer
 from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
 from minrl.trainer.recording.recipes import diff_settings
 
@@ -130,9 +131,9 @@ class PlanComparison:
         differences: dict[str, tuple[object, object]] = {}
         if (stored := read_stored_trial(previous.path)) is not None:  # otherwise the reason is less exact
             differences = diff_settings(read_stored_recipe(stored), trial.recipe)
-            if trial.config.program.command is None and stored.config.trainer.steps != trial.config.trainer.steps:
+            if stored.config.trainer.steps != trial.config.trainer.steps:
                 differences["trainer.steps"] = stored.config.trainer.steps, trial.config.trainer.steps
-        texts = {key: _describe_setting_change(key, *values) for key, values in differences.items()}
+        texts = {key: _describe_setting_change(trial.trainer, key, *values) for key, values in differences.items()}
         settings = list(dict.fromkeys(text for key, text in texts.items() if key != "trainer.steps"))
         files = []
         if (submitted := self._submitted.get(previous.path.name)) is not None:
@@ -146,20 +147,20 @@ class PlanComparison:
         return TrialChange(row, PlanAction.train_again, reason, row.steps, is_code_edit=bool(files) and not settings)
 
 
-def _describe_setting_change(key: str, before: object, after: object) -> str:
+def _describe_setting_change(trainer: Trainer, key: str, before: object, after: object) -> str:
     if TRAINING_SEPARATOR in key:
         return "a variant that it needs changed"
-    if key == "program.command":
-        return "the command changed"
-    before, after = mask_secrets(before, key), mask_secrets(after, key)
-    return f"{key.removeprefix('program.values.')} changed from {format_scalar(before)} to {format_scalar(after)}"
+    old, new = (format_scalar(mask_secrets(value, key)) for value in (before, after))
+    name = trainer.name_setting(key)
+    is_setting = key.startswith(trainer.setting_prefix) or name == key  # the trainer's own keys have long values
+    return f"{name} changed from {old} to {new}" if is_setting else f"the {name} changed"
 
 
 def _describe_started_trial(trial: PlannedTrial, row: TrialRow, source: str) -> TrialChange:
     step = row.step if row.state is TrialState.running else row.read_resume_step() or 0
     steps_left = max(0, row.steps - step)
     if row.ended_at is None and row.step and not step:
-        cause = "no checkpoint" if trial.config.program.command is None else "no `resume`, so its files are moved aside"
+        cause = trial.trainer.restart_reason
         return TrialChange(row, PlanAction.train_again, f"{row.state}{source}; {cause}", steps_left)
     if row.ended_at is None:
         return TrialChange(row, PlanAction.resume, f"{row.state}{source}", steps_left)
@@ -243,7 +244,7 @@ def describe_mixed_code(trials: Sequence[PlannedTrial]) -> Iterator[str]:
     first_users: dict[str, PlannedTrial] = {}
     for variant, trial in {trial.identity.variant: trial for trial in trials}.items():
         names = [name for _, name in list_custom_code_settings(trial.config)]
-        for name in ["your trainer"] if trial.config.program.command else names:
+        for name in names or ["your code"]:
             first = first_users.setdefault(name, trial)
             if any(first.code.get(file, content) != content for file, content in trial.code.items()):
                 yield (

@@ -11,7 +11,7 @@ from minrl.records.plan import Plan, PlanSettings
 from minrl.records.submissions import SubmissionRecord
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.trainers.interface import Trainer
-from minrl.sweeps.trainers.registry import BUILT_IN, get_trial_trainer
+from minrl.sweeps.trainers.registry import DEFAULT_TRAINER, get_trial_trainer
 
 
 def build_plan_settings(trials: Sequence[PlannedTrial]) -> PlanSettings:
@@ -43,7 +43,7 @@ def read_planned_configs(plan: Plan) -> dict[str, TrialConfig]:
 def read_planned_trainer(plan: Plan) -> Trainer:
     """The trainer that the sweep's file had chosen. The plans of early releases have no settings."""
     cells = read_cell_settings(plan).values()
-    return next((get_trial_trainer(config_from_dict(content)) for content in cells), BUILT_IN)
+    return next((get_trial_trainer(config_from_dict(content)) for content in cells), DEFAULT_TRAINER)
 
 
 def with_seeds(config: TrialConfig, seed: int, base_seed: int) -> TrialConfig:

@@ -20,6 +20,7 @@ from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.history import SweepHistory, read_stored_trial
 from minrl.sweeps.planning.plan_settings import make_cell_key, read_planned_configs, with_seeds
 from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials, with_recipe
+from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.recording.recipes import build_recipe
 from minrl.trainer.recording.recorded_defaults import ChangedDefault, find_changed_defaults, keep_recorded_defaults
 
@@ -36,7 +37,7 @@ def apply_recorded_settings(
     spec: SweepSpec, trials: Sequence[PlannedTrial], history: SweepHistory, retrained: Collection[str] = ()
 ) -> list[PlannedTrial]:
     """retrained: the variants that are trained again with all seeds."""
-    if spec.program is not None or history.plan is None:  # no release changes the settings of other trainers
+    if history.plan is None or "scale" not in spec.trainer.list_settings(trials[0].config):  # it has the presets
         return list(trials)
     first_trials = {_get_cell_key(trial): trial for trial in reversed(trials)}  # seeds differ in nothing else
     recorded = _read_recorded_cells(spec, history, {cell: trial.config for cell, trial in first_trials.items()})
@@ -98,7 +99,7 @@ def _read_recorded_cells(
         config = planned.get(entry["directory"])
         if config is None and (stored := read_stored_trial(history.sweep_dir / entry["directory"])):
             config = stored.config
-        if config is not None and config.program.command is None:
+        if config is not None and get_trial_trainer(config) == spec.trainer:
             changes = find_changed_defaults(_copy_seeds(config, today[cell]), today[cell])
             cells[cell] = RecordedCell(plan["variants"][entry["variant"]], changes, has_replaced_rewards(config))
     return cells

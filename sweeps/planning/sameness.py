@@ -10,8 +10,8 @@ proves nothing, so such a trial is not reused by another sweep.
 
 import ast
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -21,25 +21,20 @@ from minrl.core.code_copy import CodeCopy, read_source
 from minrl.core.errors import ConfigError
 from minrl.core.masking import mask_secrets
 from minrl.core.values import format_scalar
-from minrl.records.file_changes import FileChanges, read_watched_files
-from minrl.records.origin import read_origin
+from minrl.records.file_changes import FileChanges
 from minrl.records.submissions import load_code
-from minrl.sweeps.planning.code import list_copied_files, use_kept_code
+from minrl.sweeps.planning.code import use_kept_code
 from minrl.sweeps.planning.edits import ProjectEdits
 from minrl.sweeps.planning.history import StoredTrial
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.sweeps.trainers.custom.command_files import (
-    LABEL_INPUT,
-    describe_label,
-    list_changed_inputs,
-    read_command_inputs,
-)
+from minrl.sweeps.trainers.inputs import LABEL_INPUT
+from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.custom_code.loading import list_reward_and_tool_names
 from minrl.trainer.custom_code.task_loading import modules_named_in_task_params
 from minrl.trainer.custom_code.trial_hashes import list_tool_docstrings
 from minrl.trainer.custom_code.unused_functions import differs_only_in_unused_functions, list_names_in_settings
-from minrl.trainer.recording.input_hashes import MODULE_PREFIX, TOOLS_INPUT, is_output
-from minrl.trainer.recording.recipes import Recipe, diff_inputs, diff_settings, read_recipe
+from minrl.trainer.recording.input_hashes import MODULE_PREFIX, TOOLS_INPUT
+from minrl.trainer.recording.recipes import Recipe, diff_inputs, diff_settings
 
 
 class TrialComparer:
@@ -90,15 +85,11 @@ class TrialComparer:
 
     def _list_changed_inputs(self, stored: StoredTrial, recipe: Recipe, trial: PlannedTrial) -> list[str]:
         """Those whose content is not the one that the trial began with, except for its outputs."""
-        changed, environment = diff_inputs(recipe, trial.recipe), stored.environment
-        if trial.config.program.command is None:
-            if TOOLS_INPUT in trial.inputs.keys() - recipe.inputs.keys() and self._has_edited_tools(stored, trial):
-                changed.append(TOOLS_INPUT)
-            return [label for label in changed if not is_output(label, environment, self._file_changes)]
-        if not environment or recipe.inputs == trial.inputs:
-            return changed
-        with use_kept_code(trial):
-            return list_changed_inputs(environment, trial.config, trial.identity.variant, self._file_changes)
+        with use_kept_code(trial) if recipe.inputs != trial.inputs else nullcontext():
+            changed = trial.files.list_changed(recipe, trial.recipe, stored.environment, self._file_changes)
+        if TOOLS_INPUT in trial.inputs.keys() - recipe.inputs.keys() and self._has_edited_tools(stored, trial):
+            changed.append(TOOLS_INPUT)
+        return changed
 
     def _calls_same_code(self, stored: StoredTrial, trial: PlannedTrial) -> bool:
         """Whether the code differs from the trial's submitted copy only in functions that it cannot call."""
@@ -108,9 +99,7 @@ class TrialComparer:
         if key not in self._same_code:
             submitted = self._load_submitted_code(stored)
             with use_kept_code(trial):
-                present = {
-                    str(file): read_source(file) for file in list_copied_files(trial.config, trial.identity.variant)
-                }
+                present = {str(file): read_source(file) for file in trial.files.list_copied_files()}
                 is_chosen_elsewhere = modules_named_in_task_params(trial.config.task)  # by another package
             names = list_names_in_settings(trial.recipe.settings)
             self._same_code[key] = not is_chosen_elsewhere and differs_only_in_unused_functions(
@@ -140,9 +129,8 @@ def list_reuse_obstacles(recipe: Recipe, trial: PlannedTrial) -> list[str]:
 
     This is stricter than within a sweep. It must have recorded all inputs, and have the same length and evaluations.
     """
-    if trial.config.program.command is None:
-        measuring = {key for key in trial.rules.harmless if key == "trainer.steps" or key.startswith("evaluation.")}
-        trial = replace(trial, rules=trial.rules._replace(harmless=trial.rules.harmless - measuring))
+    measuring = {key for key in trial.rules.harmless if key == "trainer.steps" or key.startswith("evaluation.")}
+    trial = replace(trial, rules=trial.rules._replace(harmless=trial.rules.harmless - measuring))
     if settings := diff_settings(recipe, trial.recipe):
         return [
             f"{key}={_format_masked(old, key)} instead of {_format_masked(new, key)}"
@@ -165,28 +153,16 @@ def _format_masked(value: object, key: str) -> str:
 
 def read_stored_recipe(stored: StoredTrial) -> Recipe:
     """What the trial has recorded. Without a record, it has the inputs of its submission."""
-    recipe = read_recipe(stored.config, stored.environment)
-    inputs: Mapping[str, str] = recipe.inputs
-    if not stored.environment:
-        inputs = stored.submitted_inputs
-    elif stored.config.program.command is not None:
-        inputs = read_command_inputs(stored.environment)
-    inputs = {**inputs, **describe_label(stored.config, stored.identity.variant)}
+    files = get_trial_trainer(stored.config).find_inputs(stored.config, stored.identity.variant)
+    recipe = files.read_recipe(stored.environment)
+    inputs = {**(recipe.inputs if stored.environment else stored.submitted_inputs), **files.describe_label()}
     return replace(recipe, inputs=inputs, former={**recipe.former, **stored.former})
 
 
 def _was_kept_with(label: str, stored: StoredTrial, trial: PlannedTrial) -> bool:
-    """Whether the input has the content with which a submission last kept the trial.
-
-    A command may have read an edit that came after its submission. Its origin shows whether that was accepted. So the
-    submission counts for it only if the origin is lost, or if the file changed while the command ran.
-    """
-    if stored.submitted_inputs.get(label, ...) != trial.inputs.get(label):
-        return False
-    if trial.config.program.command is None:
-        return True
-    watched = read_watched_files(stored.environment).files.get(label)
-    return (watched is not None and watched.has_changed) or read_origin(stored.folder) is None
+    """Whether the input has the content with which a submission last kept the trial, and the trial has used that."""
+    is_submitted = stored.submitted_inputs.get(label, ...) == trial.inputs.get(label)
+    return is_submitted and not trial.files.may_have_read_later_edit(label, stored.folder, stored.environment)
 
 
 def _iter_docstrings(code: CodeCopy) -> Iterator[str | None]:

@@ -18,7 +18,7 @@ def fit_seeds_to_budget(spec: SweepSpec, gpu_hours: float) -> SweepSpec:
     """
     if not 0 < gpu_hours < math.inf:
         raise ConfigError(f"--gpu-hours must be a number above 0, not {gpu_hours:g}")
-    spec.trainer.require_settings(spec, "--gpu-hours", "use --seeds")
+    spec.trainer.require_settings(spec.source, "--gpu-hours", "use --seeds")
     one_seed, two_seeds = (
         forecast_sweep_totals(expand_to_trials(_with_seed_count(spec, num_seeds), missing=[])) for num_seeds in (1, 2)
     )

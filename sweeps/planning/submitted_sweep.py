@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.config import TrialConfig
-from minrl.config.trunks import ForkPlan, list_trunks_recursively
+from minrl.config.trunks import ForkPlan
 from minrl.core.code_copy import CodeCopy, differs_from_file, read_from_copy
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.seeds import parse_seeds
@@ -33,7 +33,6 @@ from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.custom_code.permission import (
     ALLOW_CODE_OPTION,
-    check_algorithm_code_allowed,
     check_task_code_allowed,
 )
 
@@ -221,10 +220,7 @@ def _check_foreign_code(trials: Sequence[PlannedTrial], edited: Sequence[str], a
             f"add {options} if you trust it"
         )
     for trial in trials:
-        if trial.config.program.command is None:
-            with read_from_copy(trial.code):
-                for config in (trial.config, *(trunk.config for trunk in list_trunks_recursively(trial.config))):
-                    check_task_code_allowed(config.task, allowed)
-                    check_algorithm_code_allowed(config, allowed)
-                for config in list_evaluated_configs(trial):
-                    check_task_code_allowed(config.task, allowed)
+        with read_from_copy(trial.code):
+            trial.files.check_allowed(allowed)
+            for config in list_evaluated_configs(trial):
+                check_task_code_allowed(config.task, allowed)

@@ -35,12 +35,13 @@ from minrl.sweeps.planning.shared_evaluation import (
     with_evaluation_temperature,
 )
 from minrl.sweeps.trainers.custom import commands as external
+from minrl.sweeps.trainers.inputs import TrialInputs
 from minrl.sweeps.trainers.interface import GridCell, Trainer
 from minrl.sweeps.trainers.needs import Needs
 from minrl.sweeps.trainers.registry import estimate_config_needs, get_trial_trainer
 from minrl.trainer.evaluation.named import NamedEvaluation
 from minrl.trainer.recording.recipes import Recipe, SettingRules
-from minrl.trainer.recording.trial_ids import base_model_hash, name_trial
+from minrl.trainer.recording.trial_ids import name_trial
 
 
 @dataclass(frozen=True)
@@ -84,9 +85,13 @@ class PlannedTrial:
     def trainer(self) -> Trainer:
         return get_trial_trainer(self.config)
 
+    @property
+    def files(self) -> TrialInputs:
+        return self.trainer.find_inputs(self.config, self.identity.variant)
+
     @cached_property
     def recipe(self) -> Recipe:
-        return Recipe(self.config, self.inputs, self.rules)
+        return self.files.recipe_type(self.config, self.inputs, self.rules)
 
     @property
     def directory(self) -> str:
@@ -101,7 +106,8 @@ def with_id(trial: PlannedTrial, trial_id: str) -> PlannedTrial:
 def with_recipe(trial: PlannedTrial, recipe: Recipe) -> PlannedTrial:
     """The trial with other settings, and with the name and the base model that they give it."""
     config, named = recipe.config, with_id(trial, name_trial(recipe))
-    return replace(named, config=config, base=base_model_hash(config), inputs=recipe.inputs, rules=recipe.rules)
+    base = trial.trainer.find_inputs(config, trial.identity.variant).name_base_model()
+    return replace(named, config=config, base=base, inputs=recipe.inputs, rules=recipe.rules)
 
 
 def expand_to_trials(
@@ -182,6 +188,11 @@ def _reject_equal_trials(spec: SweepSpec, trials: Iterable[PlannedTrial]) -> Non
                 f"{spec.source}: {first.identity.run_name} and {trial.identity.run_name} are the same trial "
                 f"(equal configurations): remove one, or {advice}"
             )
+
+
+def list_first_settings(spec: SweepSpec) -> dict[str, str]:
+    """The settings that the trainer reads for the first variant. This needs neither the data nor the model."""
+    return spec.trainer.list_settings(next(spec.trainer.iter_unchecked_configs(spec)))
 
 
 def sort_by_priority(spec: SweepSpec, trials: Iterable[PlannedTrial]) -> list[PlannedTrial]:

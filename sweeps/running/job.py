@@ -28,7 +28,6 @@ from minrl.records.stop_request import read_stop_request
 from minrl.records.submissions import choose_code_modes
 from minrl.records.tracking.parent import sync_sweep_to_mlflow
 from minrl.records.tracking.store import MlflowTarget
-from minrl.sweeps.planning.code import get_project_folder
 from minrl.sweeps.storage.interface import SHARED_DISK, Storage
 from minrl.sweeps.trainers.interface import Attempt, LauncherFactory, Progress, Trainer
 from minrl.sweeps.trainers.registry import get_trial_trainer
@@ -37,7 +36,7 @@ from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.custom_code.stop_signals import StopSignalInterrupt
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.evaluation.named import NamedEvaluation
-from minrl.trainer.recording.input_hashes import MODULE_PREFIX, check_inputs_unchanged
+from minrl.trainer.recording.input_hashes import MODULE_PREFIX
 from minrl.trainer.recording.resuming import has_more_steps
 from minrl.trainer.trial.gpus import RESERVED_VARIABLE, use_reserved_gpus
 
@@ -259,11 +258,11 @@ class TrialRunner:
 
             reset_custom_modules(self._job.config)  # before the next line imports a custom task
             self._code.enter_context(freeze_custom_code(self._job.config))  # secret files have no submitted copy
-        if self._job.config.program.command is None:  # a custom trainer may write the files that it names
-            check_inputs_unchanged(self._job.config, self._job.inputs)
+        files = self._job.trainer.find_inputs(self._job.config, self._job.identity.variant)
+        files.check_unchanged(self._job.inputs)
         if self._job.source is not None and not self._is_only_evaluated():
             job = self._job
-            modes = choose_code_modes(job.code, get_project_folder(job.config), job.path.parent)
+            modes = choose_code_modes(job.code, files.folder, job.path.parent)
             code = {file: job.code[file] for file in job.storage.list_copyable_files(modes)}
             write_trial_source(self._storage.path, self._job.source, code, modes)
         self._has_started = True

@@ -10,8 +10,6 @@ from pathlib import Path
 
 from rich.console import Console
 
-from minrl.config.external_trainer import list_command_placeholders
-from minrl.config.trainings import list_trainings
 from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import ConfigError, DamagedError, MachineError
 from minrl.core.slurm import read_current_attempt
@@ -57,7 +55,6 @@ from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import mark_gpus_filled, mark_job_ending
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.sweeps.storage.trial_reuse import copy_from_origin
-from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
 from minrl.trainer.trial.gpus import MachineGpus, count_reserved_gpus, release_gpus
 
 UNKNOWN_SLOT = ""  # stands for those of a cluster on which no trial has failed
@@ -464,11 +461,7 @@ class JobQueue:
 
 
 def _describe_executed_code(trial: PlannedTrial) -> tuple[object, ...]:
-    """All that chooses which code a trial runs. It imports nothing, so a task's parameters count as a whole."""
-    program = trial.config.program
-    commands = [program.command or "", program.resume or "", program.evaluate or ""]
-    values = {**program.values, "variant": trial.identity.variant}
-    fields = (field for command in commands for field in list_command_placeholders(command) if field.place.runs)
-    configs = [*list_trainings(trial.config), *list_evaluated_configs(trial)]
-    names = {repr((config.task.name, config.task.params, list_custom_code_settings(config))) for config in configs}
-    return *commands, *(values.get(field.name) for field in fields), frozenset(names), frozenset(trial.code.items())
+    """All that chooses which code a trial runs. It imports nothing."""
+    evaluated = (trial.trainer.find_inputs(config, trial.identity.variant) for config in list_evaluated_configs(trial))
+    names = trial.files.name_executed_code().union(*(files.name_executed_code() for files in evaluated))
+    return names, frozenset(trial.code.items())

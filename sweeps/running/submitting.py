@@ -29,7 +29,7 @@ from minrl.records.submissions import (
     store_code,
     write_submission,
 )
-from minrl.sweeps.planning.code import hash_uncopied_inputs
+from minrl.sweeps.planning.code import get_files_key, hash_uncopied_inputs
 from minrl.sweeps.planning.estimate.gpu_sharing import choose_gpu_reservations
 from minrl.sweeps.planning.evaluations import build_evaluations_entry
 from minrl.sweeps.planning.plan_settings import build_plan_settings
@@ -134,7 +134,7 @@ def build_submission_record(
     plan = _build_submission_plan(sweep, options, report.description)
     plan |= {"id": _find_sweep_id(sweep_dir), "submission": f"{max(numbers, default=0) + 1:04d}-{uuid4().hex[:8]}"}
     gpus = choose_gpu_reservations(trials, options.trains_elsewhere, console)
-    inputs_by_cell: dict[str, Mapping[str, str]] = {}
+    inputs_by_cell: dict[tuple[str, int | None], Mapping[str, str]] = {}
     submitted = {}
     to_run = {trial.directory for trial in sweep.to_run}
     for trial in sort_by_priority(spec, trials):
@@ -144,14 +144,14 @@ def build_submission_record(
             earlier = sweep.choices.resumes.trials[trial.directory]
             submitted[trial.directory] = replace(earlier, gpus=gpus[identity.trial_id], is_selected=is_selected)
             continue
-        if identity.point not in inputs_by_cell or trial.config.program.command:  # it may name a file for each seed
-            inputs_by_cell[identity.point] = hash_uncopied_inputs(trial)
+        if (key := get_files_key(trial)) not in inputs_by_cell:
+            inputs_by_cell[key] = hash_uncopied_inputs(trial)
         submitted[trial.directory] = SubmittedTrial(
             base=trial.base,
             base_seed=trial.config.model.base_seed,
             forks=(trial.forks.own, trial.forks.by_label),
             code=hash_code(trial.code, spec.folder),
-            inputs=inputs_by_cell[identity.point],
+            inputs=inputs_by_cell[key],
             gpus=gpus[identity.trial_id],
             is_selected=is_selected,
             origin=trial.origin,

@@ -24,7 +24,7 @@ from minrl.sweeps.file.search_keys import format_axes_and_search
 from minrl.sweeps.file.spec import SweepSpec, parse_spec
 from minrl.sweeps.file.writing import format_sweep_content
 from minrl.sweeps.planning.evaluations import read_planned_evaluations
-from minrl.sweeps.planning.plan_settings import read_cell_settings
+from minrl.sweeps.planning.plan_settings import read_cell_settings, read_planned_trainer
 from minrl.trainer.custom_code.permission import ALLOW_CODE_OPTION
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX, TOOLS_INPUT
 
@@ -72,8 +72,7 @@ def _build_sweep_content(runs: Runs, source: str) -> dict[str, Any]:
     plan = runs.plan
     if not plan or not plan.get("variants"):
         raise ConfigError(f"{source} has no plan of a sweep, so it cannot be continued")
-    if "program.command" in runs.runs and runs.runs["program.command"].notna().any():
-        raise ConfigError(f"{source} is the study of a custom trainer: continue it with its sweep file and --reuse")
+    read_planned_trainer(plan).require_settings(source, "a new sweep file", "continue it with its own file and --reuse")
     content = {key: plan[key] for key in _FILE_KEYS if plan.get(key)} | format_axes_and_search(plan)
     if evaluations := read_planned_evaluations(plan):
         content["evaluations"] = {name: list(named.settings) for name, named in evaluations.items()}

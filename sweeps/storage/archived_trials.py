@@ -30,7 +30,7 @@ from minrl.sweeps.planning.plan_settings import read_planned_configs, read_plann
 from minrl.sweeps.planning.sameness import list_reuse_obstacles
 from minrl.sweeps.planning.search_results import measure_trial
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.sweeps.trainers.custom.command_files import describe_label
+from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.recording.recipes import Recipe
 
 
@@ -94,18 +94,21 @@ def _list_obstacles(archived: ArchivedTrial, trial: PlannedTrial) -> list[str]:
     recipe = archived.recipe
     if recipe is None:
         return ["no record of its settings"]
-    label = describe_label(recipe.config, archived.row["variant"])
+    files = get_trial_trainer(recipe.config).find_inputs(recipe.config, archived.row["variant"])
+    label = files.describe_label()
     if not recipe.inputs and archived.origin is not None and has_present_inputs(archived.origin, trial):
         recipe = replace(recipe, inputs={**trial.inputs, **label})
     obstacles = list_reuse_obstacles(recipe, trial)
     if archived.row["state"] not in keys.ENDED:
         obstacles.append(f"the state {archived.row['state']}")
-    if trial.config.program.command is None:
-        facts = TrialEnvironment(code_hash=archived.row.get("code_hash", ""))
-        if archived.origin is not None:
-            facts["origin"] = archived.origin.digest
-        if reason := find_outdated_reason(facts, lambda: flatten_config(recipe.config)):
-            obstacles.append(f"results of another trainer ({reason})")
+    facts: TrialEnvironment = {
+        **trial.files.to_environment(trial.inputs),
+        "code_hash": archived.row.get("code_hash", ""),
+    }
+    if archived.origin is not None:
+        facts["origin"] = archived.origin.digest
+    if reason := find_outdated_reason(facts, lambda: flatten_config(recipe.config)):
+        obstacles.append(f"results of another trainer ({reason})")
     return obstacles
 
 
@@ -134,7 +137,8 @@ def _iter_trials(runs: Runs) -> Iterator[ArchivedTrial]:
             config = with_seeds(
                 config, int(row["seed"]), config.model.base_seed if pd.isna(base_seed) else int(base_seed)
             )
-            recipe = Recipe(config, read_planned_inputs(plan, directory, None))
+            recipe_type = get_trial_trainer(config).find_inputs(config, row["variant"]).recipe_type
+            recipe = recipe_type(config, read_planned_inputs(plan, directory, None))
             recipe = replace(recipe, former=_find_unplanned_values(row, config, runs.axes))
         yield ArchivedTrial(runs, row, recipe)
 

@@ -23,7 +23,6 @@ from minrl.core import keys
 from minrl.core.files import RUNS_FORMAT_VERSION
 from minrl.records.checksums import write_checksums
 from minrl.records.directory import (
-    PROGRAM_KEY,
     LifecycleState,
     MetricLine,
     TrialRecord,
@@ -36,7 +35,6 @@ from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.storage.archived_trials import ArchivedTrial
 from minrl.sweeps.storage.trial_reuse import STAGING_PREFIX
 from minrl.trainer.evaluation.size import EvaluationSize
-from minrl.trainer.recording.content_hashes import command_fingerprint
 
 # Entries of environment.json. An archive has them once for each combination of `_CODE_AND_HARDWARE`.
 _MACHINE_KEYS = ("python", "versions", "platform", "cpu", "cores", "gpus")
@@ -150,16 +148,14 @@ def _build_environment(
         ),
         {},
     )
-    program = trial.config.program
     content = {
         **{name: machine.get(name) for name in _MACHINE_KEYS},
         **{name: row.get(name) for name in (*_CODE_AND_HARDWARE, "git_dirty", SYSTEM_TEXT)},
         "model_contents": row.get(keys.PARAM_CONTENTS),
         "base_weights": row.get(keys.PARAM_BASE_WEIGHTS),
         "heldout_problems": next(map(len, solved.values()), None),
-        PROGRAM_KEY: command_fingerprint(program) if program.command is not None else None,
         "format": RUNS_FORMAT_VERSION,
-        "inputs": {"hashes": dict(trial.inputs)} if trial.inputs and program.command is None else None,
+        **trial.files.to_environment(trial.inputs),
         "restored_from": Path(archived.runs.source).name,
     }
     return cast(TrialEnvironment, {name: value for name, value in content.items() if value is not None})
@@ -172,7 +168,7 @@ def _build_status(row: Mapping[Any, Any], trial: PlannedTrial, lines: Sequence[M
     return TrialStatus(
         state=LifecycleState(row["state"]),
         step=step,
-        steps=trial.config.trainer.steps if trial.config.program.command is None else step,
+        steps=trial.config.trainer.steps or step,
         started_at=started_at,
         updated_at=lines[-1].timestamp_ms / 1000 if lines else started_at,
         pid=0,

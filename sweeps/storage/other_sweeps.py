@@ -13,7 +13,7 @@ from minrl.sweeps.planning.ledger import read_trial_rows
 from minrl.sweeps.planning.plan_settings import make_cell_key, read_cell_settings
 from minrl.sweeps.planning.sameness import list_reuse_obstacles, read_stored_recipe
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.recording.recipes import sketch_settings
+from minrl.trainer.recording.recipes import Recipe
 
 
 def find_finished_elsewhere(
@@ -25,7 +25,7 @@ def find_finished_elsewhere(
     """
     if not trials:
         return {}
-    wanted = defaultdict(list)
+    wanted, sketch_settings = defaultdict(list), trials[0].recipe.sketch
     for trial in trials:
         wanted[trial.config.seed, sketch_settings(config_to_dict(trial.config))].append(trial)
     found: dict[str, StoredTrial] = {}
@@ -33,7 +33,7 @@ def find_finished_elsewhere(
         if folder == sweep_dir or (plan := read_intact_plan(folder)) is None:
             continue
         unusable = {*replaced_ids, *SweepHistory(folder, plan).retrained_ids}
-        for entry, sketch in _iter_sketched_entries(plan):
+        for entry, sketch in _iter_sketched_entries(plan, trials[0].recipe):
             similar = [trial for trial in wanted[entry["seed"], sketch] if trial.directory not in found]
             if not similar or entry["trial_id"] in unusable:
                 continue
@@ -48,8 +48,10 @@ def find_finished_elsewhere(
     return found
 
 
-def _iter_sketched_entries(plan: Plan) -> Iterator[tuple[Mapping[str, Any], frozenset[tuple[str, Any]]]]:
-    sketches = {cell: sketch_settings(upgrade_settings(content)) for cell, content in read_cell_settings(plan).items()}
+def _iter_sketched_entries(
+    plan: Plan, recipe: Recipe
+) -> Iterator[tuple[Mapping[str, Any], frozenset[tuple[str, Any]]]]:
+    sketches = {cell: recipe.sketch(upgrade_settings(content)) for cell, content in read_cell_settings(plan).items()}
     for entry in plan["trials"]:
         if (cell := make_cell_key(entry["variant"], entry["axes"])) in sketches:
             yield entry, sketches[cell]

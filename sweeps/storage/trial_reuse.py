@@ -24,7 +24,7 @@ from minrl.sweeps.planning.ledger import (
 from minrl.sweeps.planning.trials import PlannedTrial, read_plan
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.trainer.recording.base_model import find_recorded_base_id
-from minrl.trainer.recording.recipes import list_hidden_edits, read_recipe
+from minrl.trainer.recording.recipes import list_hidden_edits
 
 STAGING_PREFIX = ".taking"
 
@@ -57,9 +57,9 @@ def _is_reusable_for(row: TrialRow, trial: PlannedTrial) -> bool:
     if not row.is_trained or row.is_outdated or 0 < trial.config.trainer.steps < row.step:
         return False
     record = TrialRecord(row.path)
-    if trial.config.program.command is None and record.config().evaluation != trial.config.evaluation:
-        return False
-    if list_hidden_edits(read_recipe(record.config(), record.environment()), trial.recipe):
+    recipe = trial.trainer.find_inputs(record.config(), row.variant).read_recipe(record.environment())
+    is_measured = any(key.startswith("evaluation.") for key in trial.recipe.settings)
+    if (is_measured and recipe.config.evaluation != trial.config.evaluation) or list_hidden_edits(recipe, trial.recipe):
         return False
     return find_recorded_base_id(record, row.path.parents[1] / ".bases") in (
         None,

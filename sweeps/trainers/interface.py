@@ -20,6 +20,7 @@ from minrl.records.directory import TrialIdentity, TrialStatus
 from minrl.records.tracking.store import MlflowTarget
 from minrl.sweeps.grid.keys import SweepKey
 from minrl.sweeps.grid.sweep_grid import Scalar, SweepGrid
+from minrl.sweeps.trainers.inputs import TrialInputs
 from minrl.sweeps.trainers.needs import Needs
 from minrl.trainer.evaluation.named import NamedEvaluation
 from minrl.trainer.recording.recipes import Recipe
@@ -66,6 +67,7 @@ class Trainer(ABC):
 
     keys: ClassVar[Mapping[str, SweepKey]] = {}  # its own keys of the sweep file
     setting_prefix: ClassVar[str] = ""  # turns a name in `variants` into one of `TrialConfig`
+    restart_reason: ClassVar[str] = "no checkpoint"  # why an interrupted trial starts again
 
     # --- it reads its part of the sweep file --------------------------------------------------------------------------
 
@@ -126,7 +128,7 @@ class Trainer(ABC):
         """A line for each setting that is allowed, but rarely intended."""
 
     @abstractmethod
-    def require_settings(self, grid: SweepGrid, feature: str, advice: str) -> None:
+    def require_settings(self, source: str, feature: str, advice: str) -> None:
         """Raises `ConfigError` unless it trains as minrl's settings say, which this `feature` changes or explains."""
 
     @abstractmethod
@@ -137,6 +139,10 @@ class Trainer(ABC):
         """
 
     # --- it names a trial's inputs ------------------------------------------------------------------------------------
+
+    @abstractmethod
+    def find_inputs(self, config: TrialConfig, variant: str) -> TrialInputs:
+        """The files that a trial depends on."""
 
     @abstractmethod
     def build_recipes(self, cell: GridCell) -> dict[int, Recipe]:

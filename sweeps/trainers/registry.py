@@ -10,7 +10,7 @@ from minrl.sweeps.trainers.custom.command_trainer import CommandTrainer
 from minrl.sweeps.trainers.interface import Trainer
 from minrl.sweeps.trainers.needs import Needs
 
-BUILT_IN: Trainer = BuiltInTrainer()
+DEFAULT_TRAINER: Trainer = BuiltInTrainer()
 TRAINERS: dict[str, type[CustomTrainer]] = {"command": CommandTrainer}  # the others, by the key that chooses each
 
 
@@ -35,7 +35,7 @@ def reject_keys_of_other_trainers(keys: Collection[str]) -> None:
 def get_trial_trainer(config: TrialConfig) -> Trainer:
     """The trainer that a trial's settings record. `program.command` has its key, or else a shell command."""
     if config.program.command is None:
-        return BUILT_IN
+        return DEFAULT_TRAINER
     return TRAINERS.get(config.program.command, CommandTrainer).from_trial(config)
 
 

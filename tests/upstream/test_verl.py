@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 from hydra import compose, initialize_config_dir
 
-from minrl.config.external_trainer import fill_placeholders
 from minrl.sweeps.file.spec import SPECS_DIR, find_sweep_file, load_spec
 from minrl.sweeps.planning.trials import expand_to_trials
+from minrl.sweeps.trainers.custom.placeholders import fill_placeholders
 
 pytestmark = pytest.mark.upstream
 

@@ -161,9 +161,7 @@ def list_custom_code_settings(config: TrialConfig) -> list[tuple[str, str]]:
 
 def has_custom_code(config: TrialConfig) -> bool:
     """Whether the trial runs code outside the trainer. Imports none of it."""
-    return config.program.command is None and bool(
-        list_custom_code_settings(config) or modules_named_in_task_params(config.task)
-    )
+    return bool(list_custom_code_settings(config) or modules_named_in_task_params(config.task))
 
 
 def files_of_named_modules(config: TrialConfig) -> dict[str, Path]:

@@ -3,12 +3,10 @@
 from functools import cache
 from pathlib import Path
 
-from minrl.config import ModelConfig, ProgramConfig
-from minrl.config.external_trainer import find_command_files
+from minrl.config import ModelConfig
 from minrl.config.machine import find_local_model_folder
 from minrl.core.errors import ConfigError
 from minrl.core.file_hashes import file_hash, hash_files, hash_json, list_files_recursively
-from minrl.records.environment import StoredCommand
 
 # Files and folders of a model that neither transformers nor vLLM opens. All others count, because there is no complete
 # list of what they open: many kinds of tokenizers, shards named in an index, code named in a configuration.
@@ -49,11 +47,6 @@ IGNORED_MODEL_FILES = (
     "*.ot",
     "*.tflite",
 )
-
-
-def command_fingerprint(program: ProgramConfig) -> StoredCommand:
-    """The command, and hashes of the files that it names."""
-    return {"command": program.command, "files": hash_files(find_command_files(program))}
 
 
 def weights_hash(folder: Path) -> str:

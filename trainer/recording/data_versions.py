@@ -40,7 +40,7 @@ def hash_datasets(config: TrialConfig, kinds: Collection[CopyKind] = tuple(CopyK
 def has_trained_on_lookalikes(folder: Path, config: TrialConfig) -> bool:
     """Whether the trial in a folder began with rows that are now left out, although its files are the same."""
     origin = read_origin(folder)
-    if origin is None or config.program.command is not None:
+    if origin is None:
         return False
     recorded = {version for history in origin.setup.values() for _, version in history}
     hashes = hash_datasets(config)

@@ -7,10 +7,9 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from minrl.config import ModelConfig, TaskConfig, TrialConfig
-from minrl.config.external_trainer import find_command_files
 from minrl.config.trainings import list_trainings
 from minrl.core.errors import ConfigError
-from minrl.core.file_hashes import hash_files, hash_json
+from minrl.core.file_hashes import hash_json
 from minrl.core.files import parse_user_path
 from minrl.records.directory import TrialRecord
 from minrl.records.environment import TrialEnvironment
@@ -39,8 +38,6 @@ def hash_trial_inputs(config: TrialConfig) -> dict[str, str]:
     Data that are not on this machine are left out.
     """
     hashes = hash_trial_data(config)
-    if config.program.command is not None:
-        return hashes
     docstrings = []
     for trial in list_trainings(config):
         modules = hash_task_modules(trial.task) | trial_hashes.hash_algorithm_modules(trial)
@@ -61,9 +58,7 @@ def hash_trial_modules(config: TrialConfig) -> dict[str, str]:
 
 
 def hash_trial_data(config: TrialConfig) -> dict[str, str]:
-    """The hashes of the datasets and other models of a trial's trainings, or of the files that its command names."""
-    if config.program.command is not None:
-        return hash_files(find_command_files(config.program))
+    """The hashes of the datasets and other models of a trial's trainings."""
     hashes: dict[str, str] = {}
     for trial in list_trainings(config):
         hashes |= {label: hash_path_contents(path) for label, path in list_data_paths(trial).items()}

@@ -59,16 +59,13 @@ _VLLM, _DEEPSPEED, _OTHER_TRAINERS = ("vllm",), ("deepspeed",), ("trl", "verl", 
 LIBRARIES = (*_COMMON_LIBRARIES, *_VLLM, *_DEEPSPEED, *_OTHER_TRAINERS)
 
 
-def find_trial_root(config: TrialConfig) -> Path:
-    """The root of the project that the trial belongs to."""
-    folder = config.program.folder if config.program.command else get_code_search_folder()
-    return find_project_root(Path(folder or os.getcwd()))
+def get_code_folder() -> Path:
+    """The folder in which custom modules are searched first."""
+    return get_code_search_folder() or Path.cwd()
 
 
 def describe_setup_versions(config: TrialConfig, root: Path) -> dict[str, str]:
     """The versions of the libraries, data and given models with which minrl's trainer would start here."""
-    if config.program.command is not None:
-        return {}
     packages = [
         *_COMMON_LIBRARIES,
         *(_VLLM if config.rollout.backend is GeneratorBackend.vllm else ()),
@@ -93,7 +90,7 @@ class OriginRecorder:
 
     def __init__(self, record: TrialRecord, config: TrialConfig, step: int) -> None:
         self._record, self._has_custom_code = record, has_custom_code(config)
-        self._root = find_trial_root(config)
+        self._root = find_project_root(get_code_folder())
         self._names: dict[str, str] = {}
         self._links = ProjectLinks(self._root) if self._has_custom_code else None
         self._get_site = cache(SiteFolder)
@@ -170,9 +167,9 @@ class OriginRecorder:
 def describe_project(
     root: Path, named: Collection[Path], files: Mapping[str, ProjectFile]
 ) -> tuple[Origin, dict[str, ProjectFile]]:
-    """The origin of a custom trainer whose reads minrl cannot see, and the files in it.
+    """The origin of a trial whose reads minrl cannot see, and the files in it.
 
-    named: the files and folders that its commands name. files: those of `read_project_files`.
+    named: the files and folders that it names. files: those of `read_project_files`.
     """
     found = {**files, **read_named_folders(root, named)}
     names = {name_project_file(path, root): str(path) for path in named if not path.is_dir()}
@@ -197,10 +194,10 @@ def list_commits(root: Path) -> tuple[str, ...]:
     return () if commit is None else (commit,)
 
 
-def describe_gpu(config: TrialConfig) -> dict[str, str]:
+def describe_gpu(config: TrialConfig, may_start_cuda: bool = True) -> dict[str, str]:
     if not config.resources.gpus:
         return {}
-    names = list_gpu_names() if "torch" in sys.modules and config.program.command is None else _query_visible_gpus()
+    names = list_gpu_names() if "torch" in sys.modules and may_start_cuda else _query_visible_gpus()
     return {GPU_TYPE: " and ".join(sorted(set(names)))} if names else {}
 
 

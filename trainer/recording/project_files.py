@@ -24,6 +24,8 @@ from minrl.records.repository import IgnoreRules, find_repository, run_git
 
 MAX_PROJECT_FILES = 50_000  # that are recorded one by one. Further ones count through their folder
 MAX_FILES_IN_FOLDER = 1000
+CONFIG_SUFFIXES = (".yaml", ".yml", ".toml", ".ini", ".cfg", ".gin")
+MAX_CODE_BYTES = 2**20
 SCRIPT_SUFFIXES = (".py", ".sh", ".bash", ".zsh", ".pl", ".rb", ".r", ".jl", ".js", ".lua")
 _NO_INPUT = re.compile(
     r"\..*|.*~|mlflow\.db.*|(?:readme|notes?|todo|changelog|license)(?:\.md|\.txt)?"
@@ -204,3 +206,10 @@ def _list_open_streams() -> set[str]:
 
 def _is_minrl_file(path: str) -> bool:
     return path.endswith((".yaml", ".yml")) and _MINRL_KEYS.search(read_versioned_content(path) or b"") is not None
+
+
+def is_code(file: Path) -> bool:
+    """Whether it is a script or a configuration file. Other files count as data."""
+    if find_copied_source(file) is not None:
+        return True
+    return (file.suffix.lower() in CONFIG_SUFFIXES or is_script(file)) and file.stat().st_size <= MAX_CODE_BYTES

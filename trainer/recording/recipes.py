@@ -10,11 +10,10 @@ from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from minrl.config import ProgramConfig, TrialConfig
+from minrl.config import TrialConfig
 from minrl.config.choices import Dtype, Schedule
-from minrl.config.external_trainer import list_placeholder_names
 from minrl.config.machine import find_local_model_folder
-from minrl.config.schema import custom_function_names, operational_settings
+from minrl.config.schema import CHOICE_SECTIONS, custom_function_names, operational_settings
 from minrl.config.trainings import TRAINING_SEPARATOR, iter_trainings, list_unlabelled_references, training_to_dict
 from minrl.core.file_hashes import hash_json
 from minrl.core.masking import mask_certain_secrets, mask_secrets
@@ -41,7 +40,7 @@ class SettingRules(NamedTuple):
 
     defaults: those of the parameters of its functions and its task.
     harmless: the settings and sections that can change while a trial is kept. They change no step that it has taken.
-    numbers: the values of a custom trainer that are numbers, so that their spelling does not count.
+    numbers: the settings that are texts, but stand for numbers. Their spelling does not count.
     """
 
     defaults: Mapping[str, Any] = {}
@@ -67,12 +66,20 @@ class Recipe:
         """The effective values by dotted name, of all its trainings. Only certain secrets are masked."""
         return _list_effective_settings(self.config)
 
+    @staticmethod
+    def sketch(content: Mapping[str, Any]) -> frozenset[tuple[str, Any]]:
+        """A few settings of `config_to_dict`, to rule out most trials quickly. Equal recipes have equal sketches."""
+        return frozenset(
+            (f"{section}.{name}", value)
+            for section in ("algorithm", "optim", "rollout")
+            for name, value in content[section].items()
+            if isinstance(value, int | float) and f"{section}.{name}" not in operational_settings()
+        )
+
 
 def build_recipe(config: TrialConfig) -> Recipe:
     """The recipe of a trial that starts now. Raises `ConfigError` for a task, a model or data that cannot be read."""
     inputs = hash_trial_inputs(config)
-    if config.program.command is not None:
-        return Recipe(config, inputs)
     if find_local_model_folder(config.model.path) is not None:
         inputs[MODEL_INPUT] = str(pretrained_model_hash(config.model))
     defaults: dict[str, Any] = {}
@@ -153,18 +160,6 @@ def mask_setting(key: str, value: Any) -> Any:
     return value if is_plain and rate_name(key) is Suspicion.none else mask_secrets(value, key)
 
 
-def sketch_settings(content: Mapping[str, Any]) -> frozenset[tuple[str, Any]]:
-    """A few of the settings in `config_to_dict`, to rule out most trials quickly. Equal recipes have equal sketches."""
-    if command := content.get("program", {}).get("command"):
-        return frozenset({("command", mask_certain_secrets(command))})
-    return frozenset(
-        (f"{section}.{name}", value)
-        for section in ("algorithm", "optim", "rollout")
-        for name, value in content[section].items()
-        if isinstance(value, int | float) and f"{section}.{name}" not in operational_settings()
-    )
-
-
 def replace_paths_by_hashes(key: str, value: Any, recipe: Recipe) -> Any:
     """The value with hashes in place of the paths of data, models and grading code, because these may move."""
     if isinstance(value, list):  # the files' names are those of held-out sets
@@ -183,13 +178,6 @@ def replace_paths_by_hashes(key: str, value: Any, recipe: Recipe) -> Any:
     return recipe.inputs.get(f"{setting}={value}") or recipe.inputs.get(key, value)
 
 
-def select_training_values(program: ProgramConfig) -> dict[str, str]:
-    """The values of a custom trainer, without those that only `evaluate` uses."""
-    used = {*list_placeholder_names(program.command or ""), *list_placeholder_names(program.resume or "")}
-    unused = set(list_placeholder_names(program.evaluate or "")) - used
-    return {name: value for name, value in program.values.items() if name not in unused}
-
-
 def iter_leaves(content: Mapping[str, Any], path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Any]]:
     """The values of nested dictionaries by their path. An empty dictionary has none."""
     for key, value in content.items():
@@ -200,15 +188,10 @@ def iter_leaves(content: Mapping[str, Any], path: tuple[str, ...] = ()) -> Itera
 
 
 def _list_effective_settings(config: TrialConfig) -> dict[str, Any]:
-    if config.program.command is not None:
-        program = {"command": config.program.command, "values": select_training_values(config.program)}
-        stop_rules = {"stop_at": config.trainer.stop_at, "stop_below": config.trainer.stop_below}
-        return _flatten_masked({"seed": config.seed, "program": program, "trainer": stop_rules})
     settings: dict[str, Any] = {}
     for prefix, trial in iter_trainings(config):
-        content = training_to_dict(trial)
-        del content["scale"], content["program"]
-        values = _flatten_masked(content)
+        content = {name: section for name, section in training_to_dict(trial).items() if name not in CHOICE_SECTIONS}
+        values = flatten_masked(content)
         values["task.name"] = canonical_task_name(trial.task.name)
         values |= {setting: stored_name(name) for setting, name in custom_function_names(trial).items()}
         values |= list_unlabelled_references(trial)
@@ -220,7 +203,7 @@ def _list_effective_settings(config: TrialConfig) -> dict[str, Any]:
     return settings
 
 
-def _flatten_masked(content: Mapping[str, Any]) -> dict[str, Any]:
+def flatten_masked(content: Mapping[str, Any]) -> dict[str, Any]:
     """Masking is slow, and the trials of a sweep share most sections. So each section is masked once."""
     settings: dict[str, Any] = {}
     for name, section in content.items():

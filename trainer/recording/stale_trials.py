@@ -11,8 +11,8 @@ from minrl.records.origin import ABSENT, read_origin
 from minrl.trainer.custom_code.dependencies import list_custom_source_files
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.recording.added_functions import has_only_gained_functions
-from minrl.trainer.recording.origin_recorder import find_trial_root
-from minrl.trainer.recording.project_files import locate_project_file, name_project_file
+from minrl.trainer.recording.origin_recorder import get_code_folder
+from minrl.trainer.recording.project_files import find_project_root, locate_project_file, name_project_file
 
 
 def find_current_trial(folder: Path, identity: TrialIdentity, config: TrialConfig) -> tuple[TrialIdentity, list[str]]:
@@ -35,7 +35,7 @@ def list_changed_files(record: TrialRecord, config: TrialConfig) -> dict[str, st
     origin = read_origin(record.path)
     if origin is None or not has_custom_code(config):
         return {}
-    root = find_trial_root(config)
+    root = find_project_root(get_code_folder())
     skipped = {name_project_file(path, root) for path in list_custom_source_files(config)} | origin.possible_outputs
     changed = {}
     for name in sorted(origin.files.keys() - skipped):

@@ -47,7 +47,7 @@ def task_hash(config: TrialConfig) -> str:
 
 
 def base_model_hash(config: TrialConfig) -> str:
-    """16 hex digits over everything that determines the weights that a trial starts from; "" for a custom trainer.
+    """16 hex digits over everything that determines the weights that a trial starts from.
 
     - Toy base model: its shape, recipe and seed, its task, and the version of its training.
     - Local model: the contents of its folder, except files that nothing reads (`IGNORED_MODEL_FILES`).
@@ -58,8 +58,6 @@ def base_model_hash(config: TrialConfig) -> str:
 
     Raises `ConfigError` for a path that is neither a model's folder nor a possible name.
     """
-    if config.program.command is not None:
-        return ""
     pretrained_hash = pretrained_model_hash(config.model)
     if pretrained_hash is not None and not needs_base_training(config.model):
         return pretrained_hash

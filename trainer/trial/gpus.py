@@ -31,7 +31,7 @@ from minrl.core.gpus import (
 from minrl.core.locks import hold_file_lock
 from minrl.core.machine_check import read_gpus
 from minrl.core.values import join_truncated
-from minrl.records.owner import is_command_running
+from minrl.records.owner import has_live_subprocess
 
 # Set in a process whose GPUs are reserved, and so in those that it starts: the holder, or 1 if Ray has assigned them.
 RESERVED_VARIABLE = "MINRL_GPUS_RESERVED"
@@ -269,7 +269,7 @@ class _GpuUse:
     def is_alive(self) -> bool:
         try:
             with hold_file_lock(_get_lock_file(Path(self.holder)), wait=False):
-                return self.folder is not None and is_command_running(Path(self.folder))
+                return self.folder is not None and has_live_subprocess(Path(self.folder))
         except BlockingIOError:
             return True
 

@@ -35,7 +35,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import read_ledger
-from minrl.sweeps.planning.trials import list_all_seeds, read_plan
+from minrl.sweeps.planning.trials import list_all_seeds, list_first_settings, read_plan
 from minrl.sweeps.ray_tune.runner import RayTuneRunner
 from minrl.sweeps.run import submit
 from minrl.sweeps.running.submission import Submission
@@ -142,7 +142,7 @@ def _check_claims_testable(claims: Collection[int], catalogue: ClaimCatalogue, s
 def list_compared_variants(claims: Collection[int], catalogue: ClaimCatalogue, spec: SweepSpec) -> set[str]:
     """The variants that these claims compare. Raises `ConfigError` if the sweep lacks one."""
     variants: set[str] = set()
-    if catalogue.names_methods and spec.program is None:
+    if catalogue.names_methods and "algorithm.sign" in list_first_settings(spec):
         common = [f"scale={spec.scale}", *spec.overrides]
         configs = {label: compose([*common, *overrides]) for label, overrides in spec.variants.items()}
         catalogue = apply_method_matches(catalogue, match_configs(configs, catalogue.roles.values()))

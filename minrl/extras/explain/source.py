@@ -19,6 +19,7 @@ from minrl.sweeps.file.spec import SweepSpec, find_sweep_file, list_built_in_swe
 from minrl.sweeps.grid.sweep_grid import Axes
 from minrl.sweeps.planning.ledger import read_ledger, reject_archive
 from minrl.sweeps.planning.trials import expand_to_trials, read_plan
+from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.engines.torch_engine import TorchEngine
@@ -70,7 +71,7 @@ def load_spec_to_explain(sweep: str, runs_dir: Path, allow_code: Sequence[str]) 
         sweep = file
     spec = replace(load_spec(find_sweep_file(sweep)), allowed_code=tuple(allow_code))
     advice = "write its variants with these in another sweep file, and give one of its checkpoints with --model"
-    spec.trainer.require_settings(spec, "`minrl explain`", advice)
+    spec.trainer.require_settings(spec.source, "`minrl explain`", advice)
     return spec
 
 
@@ -92,7 +93,7 @@ def find_source_checkpoint(
     trial = (
         _find_furthest_trial(spec, baseline, seed, runs_dir) if model is None else TrialRecord(Path(model).expanduser())
     )
-    if model is not None and (not trial.exists or trial.config().program.command is not None):
+    if model is not None and (not trial.exists or get_trial_trainer(trial.config()) != spec.trainer):
         path = resolve_evaluated_model(model, runs_dir).place
         check_adapter_merged(Path(path))
         variants = _build_variant_configs(spec, spec.seeds[0] if seed is None else seed, {}, runs_dir)

@@ -58,7 +58,7 @@ def rehearse_sweep(submission: Submission, console: Console) -> Rehearsal:
     """
     spec = submission.spec
     started_at = time.monotonic()
-    spec.trainer.require_settings(spec, "a rehearsal", "try it with --seeds 0")
+    spec.trainer.require_settings(spec.source, "a rehearsal", "try it with --seeds 0")
     sweep, options = plan_sweep(submission, missing=[]), submission.options
     trials = sweep.trials
     groups = group_variants_by_code_path(trials)

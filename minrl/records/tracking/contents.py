@@ -111,7 +111,7 @@ def read_trial_score(record: TrialRecord) -> TrialScore | None:
     last = lines[-1]
     if key.startswith(CURVE):
         config = record.config()
-        value = compute_late_result(curve, last.step, last.step if config.program.command else config.trainer.steps)
+        value = compute_late_result(curve, last.step, config.trainer.steps or last.step)
     if value is None:
         return None
     return TrialScore(key, value, last.step, last.timestamp_ms, find_scored_weights(record.path, key), measure, logged)

@@ -103,10 +103,10 @@ def _describe_noise(spec: SweepSpec, noises: Sequence[SeedNoise], source: Runs |
 
 
 def _find_paper_methods(spec: SweepSpec, trials: Sequence[PlannedTrial]) -> set[str]:
-    """The methods of the paper's statements that `minrl claims` will find. A custom trainer has only its labels."""
-    if spec.program is not None:
-        return set(spec.variants)
+    """The methods of the paper's statements that `minrl claims` will find."""
     configs = {trial.identity.variant: trial.config for trial in trials}
+    if "algorithm.sign" not in spec.trainer.list_settings(trials[0].config):  # only their labels name methods
+        return set(spec.variants)
     return set(match_configs(configs, load_paper_statements().roles.values()).labels)
 
 

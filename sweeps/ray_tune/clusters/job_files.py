@@ -6,9 +6,9 @@ import re
 import shutil
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
-from minrl.config.compose import compose
 from minrl.core.code_copy import normalize_code_path
 from minrl.core.errors import ConfigError
 from minrl.core.files import is_module_name
@@ -18,17 +18,14 @@ from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated
 from minrl.records.copy_rules import find_private_files, find_secret_files
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.code import list_copied_files
-from minrl.sweeps.planning.trials import expand_to_trials, format_override
-from minrl.sweeps.trainers.built_in.axes import list_axis_values
-from minrl.sweeps.trainers.custom.command_files import find_files_of_all_commands, is_code
 from minrl.trainer.custom_code.dependencies import find_module_dependencies
 from minrl.trainer.custom_code.loading import find_module_file, is_python_file_name
-from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
+from minrl.trainer.custom_code.permission import check_algorithm_code_allowed
 from minrl.trainer.custom_code.trial_hashes import is_site_packages_or_stdlib
+from minrl.trainer.recording.project_files import is_code
 
 MAX_LISTED = 4
-MAX_DATA_BYTES = 10 * 2**20  # of a file that a command names; Ray limits the size of a job's folder
+MAX_DATA_BYTES = 10 * 2**20  # of a file that a sweep names; Ray limits the size of a job's folder
 
 
 def copy_sweep_files(spec: SweepSpec, file: Path, options: Sequence[str], target: Path) -> list[str]:
@@ -89,37 +86,25 @@ def _select_withheld(neighbours: Collection[Path], needed: Collection[Path], roo
 
 
 def _find_needed_files(spec: SweepSpec, options: Sequence[str]) -> Iterator[Path]:
-    if spec.program is None:
-        yield from _find_modules(spec, options)
-        return
-    too_large = set()
-    for trial in expand_to_trials(spec):
-        config, variant = trial.config, trial.identity.variant
-        yield from list_copied_files(config, variant)
-        for name, path in find_files_of_all_commands(config, variant).items():
-            if Path(name).is_absolute():
-                continue
-            if path.stat().st_size <= MAX_DATA_BYTES or name in str(spec.program.command).split():
-                yield Path(normalize_code_path(path))
-            else:
-                too_large.add(path)
-    _print_file_note("not sent, because too large, so name them by their paths on the nodes", too_large)
-
-
-def _find_modules(spec: SweepSpec, options: Sequence[str]) -> Iterator[Path]:
-    """The code of minrl's trainer. This needs neither the data nor the model, which may be only on the cluster."""
+    """The code, and the small data that the file names. Other data and the models may be only on the cluster."""
     settings = [option for option in options if "=" in option and not option.startswith("-")]
     allowed = [value for option, value in itertools.pairwise(options) if option == "--allow-code"]
-    cells = ((variant, values) for variant, grid in list_axis_values(spec).items() for values in grid)
-    for variant, values in cells:
-        axes = itertools.starmap(format_override, values.items())
+    too_large = set()
+    for variant in spec.variants:
+        part = replace(spec.keep_variants([variant]), allowed_code=tuple(allowed))
         try:
-            config = compose([f"scale={spec.scale}", *spec.overrides, *settings, *spec.variants[variant], *axes])
-            check_task_code_allowed(config.task, allowed, spec.folder)
-            check_algorithm_code_allowed(config, allowed, spec.folder)
-            yield from list_copied_files(config, variant)
+            for config in spec.trainer.iter_unchecked_configs(part, settings):
+                check_algorithm_code_allowed(config, allowed, spec.folder)
+                files = spec.trainer.find_inputs(config, variant)
+                yield from files.list_copied_files()
+                for path, is_required in files.find_project_data().items():
+                    if is_required or path.stat().st_size <= MAX_DATA_BYTES:
+                        yield Path(normalize_code_path(path))
+                    else:
+                        too_large.add(path)
         except ConfigError:  # it may need a package that only the cluster has, and the job reports any mistake
             yield from _find_modules_by_name(spec)
+    _print_file_note("not sent, because too large, so name them by their paths on the nodes", too_large)
 
 
 def _find_modules_by_name(spec: SweepSpec) -> Iterator[Path]:

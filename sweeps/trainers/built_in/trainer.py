@@ -21,8 +21,10 @@ from minrl.records.log import LOG_FILE
 from minrl.sweeps.grid.overrides import format_override
 from minrl.sweeps.grid.sweep_grid import Scalar, SweepGrid
 from minrl.sweeps.trainers.built_in.cells import build_checked_cells, iter_unchecked_configs
+from minrl.sweeps.trainers.built_in.inputs import BuiltInInputs
 from minrl.sweeps.trainers.built_in.needs import ForecastNeeds
 from minrl.sweeps.trainers.built_in.spelling import check_no_cut_text, check_unquoted_axis_values
+from minrl.sweeps.trainers.inputs import TrialInputs
 from minrl.sweeps.trainers.interface import Attempt, GridCell, Progress, Trainer
 from minrl.sweeps.trainers.needs import Needs
 from minrl.trainer.evaluation.named import NamedEvaluation
@@ -72,11 +74,14 @@ class BuiltInTrainer(Trainer):
     def list_warnings(self, config: TrialConfig, trains_here: bool = True) -> list[str]:
         return list_setting_warnings(config, trains_here)
 
-    def require_settings(self, grid: SweepGrid, feature: str, advice: str) -> None:
+    def require_settings(self, source: str, feature: str, advice: str) -> None:
         pass
 
     def ask_consent(self, grid: SweepGrid, runs_dir: Path | None, is_given: bool) -> list[str]:
         return []  # `build_cells` rejects modules that the user has not allowed
+
+    def find_inputs(self, config: TrialConfig, variant: str) -> TrialInputs:
+        return BuiltInInputs(config, variant)
 
     def build_recipes(self, cell: GridCell) -> dict[int, Recipe]:
         first = build_recipe(next(iter(cell.configs.values())))  # all seeds have the same inputs

@@ -8,15 +8,17 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Self
 
-from minrl.config import ProgramConfig, TrialConfig
+from minrl.config import TrialConfig
 from minrl.config.compose import compose, flatten_config
 from minrl.config.run_names import RunDescription, build_run_description
+from minrl.config.schema import ProgramConfig
 from minrl.core.code_copy import CodeCopy, read_from_copy
 from minrl.core.errors import ConfigError
 from minrl.core.masking import mask_secrets
 from minrl.core.values import read_yaml
 from minrl.records.directory import TrialIdentity
 from minrl.sweeps.grid.sweep_grid import Scalar, SweepGrid
+from minrl.sweeps.trainers.custom.inputs import CustomInputs, CustomRecipe
 from minrl.sweeps.trainers.custom.settings import (
     NumberSetting,
     format_command_setting,
@@ -107,23 +109,23 @@ class CustomTrainer(Trainer):
     def list_warnings(self, config: TrialConfig, trains_here: bool = True) -> list[str]:
         return []
 
-    def require_settings(self, grid: SweepGrid, feature: str, advice: str) -> None:
-        raise ConfigError(f"{grid.source} runs a custom trainer, but {feature} needs minrl's own settings: {advice}")
+    def require_settings(self, source: str, feature: str, advice: str) -> None:
+        raise ConfigError(f"{source} runs a custom trainer, but {feature} needs minrl's own settings: {advice}")
 
     def ask_consent(self, grid: SweepGrid, runs_dir: Path | None, is_given: bool) -> list[str]:
         return []
+
+    @abstractmethod
+    def find_inputs(self, config: TrialConfig, variant: str) -> CustomInputs: ...
 
     def build_recipes(self, cell: GridCell) -> dict[int, Recipe]:
         last = {setting.partition("=")[0]: setting for setting in cell.settings}
         numbers = (self.setting_prefix + name for name, setting in last.items() if isinstance(setting, NumberSetting))
         rules = SettingRules(numbers=frozenset(numbers))
         return {
-            seed: Recipe(config, self.hash_inputs(config, cell.variant), rules) for seed, config in cell.configs.items()
+            seed: CustomRecipe(config, self.find_inputs(config, cell.variant).hash_files(), rules)
+            for seed, config in cell.configs.items()
         }
-
-    @abstractmethod
-    def hash_inputs(self, config: TrialConfig, variant: str) -> dict[str, str]:
-        """By label."""
 
     def describe_run(self, config: TrialConfig) -> RunDescription:
         return build_run_description(mask_secrets(flatten_config(config)))

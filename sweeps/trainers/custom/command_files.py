@@ -12,12 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from minrl.config import TrialConfig
-from minrl.config.external_trainer import (
-    find_command_files,
-    format_placeholder_value,
-    list_placeholder_names,
-    split_command_without_outputs,
-)
+from minrl.config.schema import ProgramConfig
 from minrl.core.code_copy import (
     find_copied_source,
 )
@@ -25,13 +20,14 @@ from minrl.core.file_hashes import hash_files, hash_json
 from minrl.records.directory import PROGRAM_KEY, TrialRecord
 from minrl.records.environment import StoredCommand, TrialEnvironment
 from minrl.records.file_changes import FileChanges, read_watched_files
-from minrl.trainer.recording.content_hashes import command_fingerprint
+from minrl.sweeps.trainers.custom.placeholders import (
+    find_command_files,
+    format_placeholder_value,
+    split_command_without_outputs,
+)
 from minrl.trainer.recording.project_files import is_script
 
 NAMED_FILES_KEY: Final = "named"  # in the entry `PROGRAM_KEY` of environment.json
-LABEL_INPUT = "the label of the variant"  # among the inputs of a command that has {variant}
-CONFIG_SUFFIXES = (".yaml", ".yml", ".toml", ".ini", ".cfg", ".gin")
-MAX_CODE_BYTES = 2**20
 _PLACEHOLDER = re.compile(r"{{|}}|{(\w+)(?::([^{}]*))?}")
 
 
@@ -71,13 +67,6 @@ def find_files_of_all_commands(config: TrialConfig, variant: str) -> dict[str, P
 def find_named_files(config: TrialConfig, variant: str) -> dict[str, Path]:
     """The files that the command names as words, or through its values and options."""
     return find_command_files(config.program) | _find_files_in_values(config, variant)
-
-
-def is_code(file: Path) -> bool:
-    """Whether it is a script or a configuration file. Other files count as data."""
-    if find_copied_source(file) is not None:
-        return True
-    return (file.suffix.lower() in CONFIG_SUFFIXES or is_script(file)) and file.stat().st_size <= MAX_CODE_BYTES
 
 
 def _find_files_in_values(config: TrialConfig, variant: str) -> dict[str, Path]:
@@ -126,11 +115,6 @@ def read_command_inputs(environment: TrialEnvironment) -> dict[str, str]:
     return {**program["files"], **program.get(NAMED_FILES_KEY, {})} if program else {}
 
 
-def describe_label(config: TrialConfig, variant: str) -> dict[str, str]:
-    """The variant's label as an input. Empty unless the command gets it."""
-    return {LABEL_INPUT: variant} if "variant" in list_placeholder_names(config.program.command or "") else {}
-
-
 def record_input_files(record: TrialRecord, config: TrialConfig) -> None:
     """Records the files with which a trial starts from the beginning, and forgets what earlier attempts have seen."""
     environment = record.environment()
@@ -155,3 +139,8 @@ def list_changed_inputs(
         return file is not None and not is_script(path) and history.is_output(name, path, watched.code)
 
     return [name for name in {**recorded, **words} if recorded.get(name) != current.get(name) and not is_output(name)]
+
+
+def command_fingerprint(program: ProgramConfig) -> StoredCommand:
+    """The command, and hashes of the files that it names."""
+    return {"command": program.command, "files": hash_files(find_command_files(program))}

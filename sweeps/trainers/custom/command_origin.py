@@ -30,11 +30,11 @@ from minrl.trainer.recording.origin_recorder import (
     LIBRARIES,
     describe_gpu,
     describe_project,
-    find_trial_root,
     list_commits,
 )
 from minrl.trainer.recording.project_files import (
     ProjectFile,
+    find_project_root,
     is_script,
     locate_project_file,
     name_project_file,
@@ -64,7 +64,7 @@ class CommandOrigin:
 
     def __init__(self, config: TrialConfig, record: TrialRecord, command: str | None, step: int) -> None:
         self._config, self._record, self._step = config, record, step
-        self._root = find_trial_root(config)
+        self._root = find_project_root(Path(config.program.folder))
         self._variant = variant = record.identity().variant
         self._named_files = list_command_files(config, variant, command)
         self._named_paths = list_command_paths(config, variant, command)
@@ -156,7 +156,7 @@ class CommandOrigin:
         files = {name_project_file(path, self._root): version for path, version in versions.items() if version}
         return Origin(
             start_histories(files),
-            start_histories(describe_gpu(self._config)),
+            start_histories(describe_gpu(self._config, may_start_cuda=False)),
             list_commits(self._root),
             named=frozenset(name_project_file(path, self._root) for path in self._named_files),
         )

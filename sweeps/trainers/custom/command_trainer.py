@@ -5,20 +5,20 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, Self
 
-from minrl.config import ProgramConfig, TrialConfig
+from minrl.config import TrialConfig
 from minrl.config.compose import config_to_dict
+from minrl.config.schema import ProgramConfig
 from minrl.config.setting_warnings import NO_PENALTY
 from minrl.core.errors import DamagedError
-from minrl.core.file_hashes import hash_files
 from minrl.core.masking import find_secrets, mask_secrets
 from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.records.log import LOG_FILE
 from minrl.sweeps.grid.sweep_grid import SweepGrid
 from minrl.sweeps.trainers.custom.base import CustomTrainer
-from minrl.sweeps.trainers.custom.command_files import describe_label, find_named_files
 from minrl.sweeps.trainers.custom.commands import format_shell_command, format_training_command
 from minrl.sweeps.trainers.custom.consent import ALLOW_COMMAND, confirm_command, require_command_consent
 from minrl.sweeps.trainers.custom.file_keys import COMMAND_KEYS, check_command_values, parse_program_config
+from minrl.sweeps.trainers.custom.inputs import CommandInputs, CustomInputs
 from minrl.sweeps.trainers.interface import Attempt, Progress
 
 
@@ -26,6 +26,7 @@ class CommandTrainer(CustomTrainer):
     """Runs a shell command for each trial, and reads its logs."""
 
     keys = COMMAND_KEYS
+    restart_reason = "no `resume`, so its files are moved aside"
 
     @classmethod
     def from_file(cls, content: Mapping[str, Any], folder: Path) -> Self:
@@ -46,8 +47,8 @@ class CommandTrainer(CustomTrainer):
             confirm_command(self.program, grid)
         return [ALLOW_COMMAND]
 
-    def hash_inputs(self, config: TrialConfig, variant: str) -> dict[str, str]:
-        return hash_files(find_named_files(config, variant)) | describe_label(config, variant)
+    def find_inputs(self, config: TrialConfig, variant: str) -> CustomInputs:
+        return CommandInputs(config, variant)
 
     def describe_example(
         self, config: TrialConfig, identity: TrialIdentity, path: Path, details: bool

@@ -4,16 +4,15 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.config import TrialConfig
-from minrl.config.external_trainer import (
+from minrl.core.file_hashes import hash_json
+from minrl.records.directory import OUTPUT_DIR
+from minrl.sweeps.trainers.custom.command_files import command_fingerprint, hash_command_files
+from minrl.sweeps.trainers.custom.placeholders import (
     PORT,
     RESULTS,
     fill_placeholders,
     list_placeholder_names,
 )
-from minrl.core.file_hashes import hash_json
-from minrl.records.directory import OUTPUT_DIR
-from minrl.sweeps.trainers.custom.command_files import hash_command_files
-from minrl.trainer.recording.content_hashes import command_fingerprint
 
 DEFAULT_PORT = 29500  # for {port} in commands that are only shown
 

@@ -7,17 +7,17 @@ from pathlib import Path
 
 import typer
 
-from minrl.config import ProgramConfig
-from minrl.config.external_trainer import list_command_placeholders
+from minrl.config.schema import ProgramConfig
 from minrl.core.errors import ConfigError
 from minrl.core.file_hashes import hash_json
 from minrl.core.files import write_atomically
 from minrl.core.masking import find_secrets, mask_secrets
 from minrl.core.terminal import escape_unprintable
 from minrl.sweeps.grid.sweep_grid import SweepGrid
+from minrl.sweeps.trainers.custom.command_files import command_fingerprint
+from minrl.sweeps.trainers.custom.placeholders import list_command_placeholders
 from minrl.sweeps.trainers.custom.settings import format_command_setting
 from minrl.trainer.custom_code.approved_hashes import ALLOWED_CODE_FILE, read_json_or_empty
-from minrl.trainer.recording.content_hashes import command_fingerprint
 
 ALLOW_COMMAND = "--allow-command"
 

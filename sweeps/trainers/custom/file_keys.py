@@ -5,16 +5,16 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from minrl.config.external_trainer import (
-    BUILT_IN_PLACEHOLDERS,
-    RESULTS,
-    ProgramConfig,
-    check_placeholder_names,
-    list_placeholder_names,
-)
+from minrl.config.schema import ProgramConfig
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.sweeps.grid.keys import TEXT, TIME, SweepKey
 from minrl.sweeps.grid.values import parse_duration
+from minrl.sweeps.trainers.custom.placeholders import (
+    BUILT_IN_PLACEHOLDERS,
+    RESULTS,
+    check_placeholder_names,
+    list_placeholder_names,
+)
 
 LOG_FORMATS = ("trl", "verl", "mlflow", "tensorboard", "wandb", "jsonl", "table")
 COMMAND_KEYS = {

@@ -16,7 +16,6 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.config import TrialConfig
-from minrl.config.external_trainer import find_command_files
 from minrl.core.code_copy import (
     find_copied_source,
     get_active_copy,
@@ -30,7 +29,7 @@ from minrl.core.file_versions import read_file_stamp
 from minrl.records.copy_rules import find_secret_files
 from minrl.records.directory import TrialRecord
 from minrl.records.file_changes import FileChanges, WatchedFile, WatchedFiles, record_watched_files
-from minrl.records.owner import is_command_running
+from minrl.records.owner import has_live_subprocess
 from minrl.records.plan import find_plan_file
 from minrl.records.source import read_trial_source
 from minrl.sweeps.trainers.custom.command_files import (
@@ -39,6 +38,7 @@ from minrl.sweeps.trainers.custom.command_files import (
     list_possible_files,
 )
 from minrl.sweeps.trainers.custom.commands import format_shell_command
+from minrl.sweeps.trainers.custom.placeholders import find_command_files
 from minrl.sweeps.trainers.custom.process import compile_mention
 from minrl.trainer.recording.project_files import is_script
 
@@ -136,7 +136,7 @@ class NamedFiles:
             return True  # with object storage, a node does not see the other trials
         runs = [
             replace(run, file=replace(run.file, has_changed=True))
-            if run.file.start != self._starts[name] and not run.is_done and is_command_running(run.folder)
+            if run.file.start != self._starts[name] and not run.is_done and has_live_subprocess(run.folder)
             else run
             for run in self._history.list_runs(name)
         ]

@@ -16,7 +16,7 @@ from minrl.config import TrialConfig
 from minrl.core.errors import MachineError
 from minrl.core.gpus import name_gpus_by_number, remove_amd_device_list
 from minrl.records.directory import OUTPUT_DIR
-from minrl.records.owner import COMMAND_LOCK_FILE
+from minrl.records.owner import SUBPROCESS_LOCK_FILE
 from minrl.sweeps.trainers.custom.commands import format_shell_command
 
 GUARD_SCRIPT = Path(__file__).with_name("guard.py")
@@ -68,7 +68,7 @@ def start_trial_command(
         variables = _build_env_vars(config, path / OUTPUT_DIR, port)
         with start_guarded_command(
             text,
-            path.absolute() / COMMAND_LOCK_FILE,
+            path.absolute() / SUBPROCESS_LOCK_FILE,
             config.program.folder,
             variables,
             temporary_files=scripts,
@@ -120,9 +120,10 @@ def start_guarded_command(
 
 def wait_for_previous_attempt(path: Path) -> None:
     """Returns when no process of an earlier attempt is left, as after minrl was killed."""
-    if (path / COMMAND_LOCK_FILE).exists():
+    if (path / SUBPROCESS_LOCK_FILE).exists():
         with subprocess.Popen(
-            [sys.executable, "-I", "-S", str(GUARD_SCRIPT), ":", str(path / COMMAND_LOCK_FILE)], stdin=subprocess.PIPE
+            [sys.executable, "-I", "-S", str(GUARD_SCRIPT), ":", str(path / SUBPROCESS_LOCK_FILE)],
+            stdin=subprocess.PIPE,
         ) as guard:
             guard.wait()
 

@@ -10,7 +10,6 @@ from contextlib import suppress
 from pathlib import Path
 
 from minrl.config import TrialConfig
-from minrl.config.external_trainer import RESULTS, split_command_without_outputs
 from minrl.core.errors import ConfigError, RankDiedError
 from minrl.core.signals import STOP_SIGNALS
 from minrl.records.abandoned import REASON_FILE, move_aside
@@ -41,6 +40,7 @@ from minrl.sweeps.trainers.custom.command_origin import CommandOrigin
 from minrl.sweeps.trainers.custom.commands import format_training_command, hash_evaluate_command
 from minrl.sweeps.trainers.custom.logs import MetricsByStep, TrainerLogReader, merge_resumed_metrics
 from minrl.sweeps.trainers.custom.named_files import NamedFiles, StandInError
+from minrl.sweeps.trainers.custom.placeholders import RESULTS, split_command_without_outputs
 from minrl.sweeps.trainers.custom.process import RunningCommand, start_trial_command, wait_for_previous_attempt
 from minrl.sweeps.trainers.custom.results import record_evaluation_results
 from minrl.trainer.recording.environment import collect_environment

@@ -5,12 +5,12 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from minrl.config.external_trainer import (
-    encode_argument_list,
-)
 from minrl.core.errors import ConfigError
 from minrl.core.values import UnquotedScalar, format_scalar, is_lossless_to_format, parse_scalar, quote_if_reformatted
 from minrl.sweeps.grid.sweep_grid import Scalar
+from minrl.sweeps.trainers.custom.placeholders import (
+    encode_argument_list,
+)
 
 EXAMPLE = "e.g. variants: {grpo: {loss_type: grpo}}"
 

@@ -5,9 +5,11 @@ import shutil
 
 import pytest
 
-from minrl.config import ProgramConfig, TrialConfig
+from minrl.config import TrialConfig
 from minrl.config.compose import compose
-from minrl.sweeps.planning.code import list_code_files
+from minrl.config.schema import ProgramConfig
+from minrl.sweeps.trainers.custom.inputs import CommandInputs
+from minrl.trainer.custom_code.frozen_code import list_module_files
 from minrl.trainer.custom_code.loading import import_custom_object
 from minrl.trainer.recording.code_copies import run_from_copy
 from minrl.trainer.recording.trial_ids import compute_trial_id
@@ -36,7 +38,7 @@ def test_modules_have_their_submitted_text_and_id(tmp_path, monkeypatch, module,
     with own_modules():
         config = compose([f"algorithm.step={module}:idea"])
         trial_id = compute_trial_id(config)
-        code = {str(path): path.read_bytes() for path in list_code_files(config, "a")}
+        code = {str(path): path.read_bytes() for path in list_module_files(config)}
     assert set(code) == {str(folder / name) for name in files}
     for name in files:
         (folder / name).write_text("half written (")
@@ -54,5 +56,5 @@ def test_the_script_and_configuration_of_a_command_are_code_but_not_its_data(tmp
     for name, text in {"bin/run.sh": "#!/bin/sh", "bin/beside": "", "a.yaml": "old", "data.csv": ""}.items():
         (tmp_path / name).write_text(text)
     config = TrialConfig(program=ProgramConfig(command, folder=str(tmp_path)))
-    code = {str(path): path.read_bytes() for path in list_code_files(config, "a")}
+    code = {str(path): path.read_bytes() for path in CommandInputs(config, "a").list_copied_files()}
     assert set(code) == {str(tmp_path / "bin/run.sh"), str(tmp_path / "a.yaml")}

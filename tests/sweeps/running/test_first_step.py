@@ -17,7 +17,6 @@ def test_the_evaluation_of_the_base_model_is_no_step(steps, has_stepped, write_s
 
     monkeypatch.setattr("minrl.sweeps.trainers.built_in.trainer.import_trainer", lambda: run_trial)
     monkeypatch.setattr(job_module, "redirect_output_to_log", lambda path: None)
-    monkeypatch.setattr(job_module, "check_inputs_unchanged", lambda config, inputs: None)
     trial = expand_to_trials(load_spec(write_spec()), missing=[])[0]
     (tmp_path / trial.base).mkdir()
     job = TrialJob(trial.config, trial.identity, trial.base, tmp_path / "trial", tmp_path, None, tmp_path / "stop")

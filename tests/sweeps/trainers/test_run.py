@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from minrl.config import TrialConfig
-from minrl.config.external_trainer import ProgramConfig
+from minrl.config.schema import ProgramConfig
 from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord
 from minrl.records.stop_request import request_stop
 from minrl.sweeps.trainers.custom import guard

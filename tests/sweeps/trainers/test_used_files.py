@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from minrl.config import ProgramConfig, TrialConfig
+from minrl.config import TrialConfig
+from minrl.config.schema import ProgramConfig
 from minrl.core.file_versions import read_file_version
 from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.records.origin import Origin, read_origin, start_histories

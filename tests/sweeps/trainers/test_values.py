@@ -15,8 +15,8 @@ from minrl.core.errors import ConfigError
 from minrl.records.directory import TrialRecord
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, load_spec
 from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials, find_differing_settings
-from tests.config.test_external_trainer import odd_values
 from tests.in_process import run_minrl
+from tests.sweeps.trainers.test_placeholders import odd_values
 
 COMMAND = "train {seed} {x}"
 WAYS = ("variants: {a: {x: VALUE}}", "variants: {a: }\noverrides: {x: VALUE}", "variants: {a: }\naxes: {x: [VALUE]}")

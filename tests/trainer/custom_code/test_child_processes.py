@@ -12,9 +12,8 @@ import pytest
 from minrl.config.compose import compose
 from minrl.core.code_copy import import_from_copy, take_child_accesses
 from minrl.core.file_versions import read_file_version
-from minrl.sweeps.planning.code import list_copied_files
 from minrl.trainer.custom_code.file_reads import list_loaded_files
-from minrl.trainer.custom_code.frozen_code import freeze_custom_code
+from minrl.trainer.custom_code.frozen_code import freeze_custom_code, list_modules_and_scripts
 from minrl.trainer.custom_code.loading import import_custom_object
 from minrl.trainer.recording.code_copies import run_from_copy
 from tests.in_process import own_modules
@@ -96,7 +95,7 @@ def write(files, folder="."):
 
 
 def submit(name):
-    return {str(file): file.read_bytes() for file in list_copied_files(compose([f"task.reward={name}:reward"]), "a")}
+    return {str(file): file.read_bytes() for file in list_modules_and_scripts(compose([f"task.reward={name}:reward"]))}
 
 
 def edit(code):

@@ -15,7 +15,7 @@ import pytest
 from minrl.core.errors import ConfigError
 from minrl.core.gpus import name_gpus_by_number
 from minrl.core.locks import hold_file_lock
-from minrl.records.owner import COMMAND_LOCK_FILE
+from minrl.records.owner import SUBPROCESS_LOCK_FILE
 from minrl.trainer.trial import gpus, single
 from minrl.trainer.trial.gpus import (
     VISIBLE_DEVICES_VARIABLE,
@@ -91,7 +91,7 @@ def test_a_gpu_is_taken_until_the_last_process_of_its_trial_has_ended(uses, tmp_
             assert MachineGpus().reserve(OTHER, 1, 1) is None
             rank.enter_context(run_process("keep_gpus_reserved()"))
         assert "morning/grpo-seed0" in MachineGpus().describe_waiting()
-    with hold_file_lock(tmp_path / COMMAND_LOCK_FILE):  # the trial's process is dead, and its command still saves
+    with hold_file_lock(tmp_path / SUBPROCESS_LOCK_FILE):  # the trial's process is dead, and its command still saves
         assert MachineGpus().reserve(OTHER, 1, 1) is None
     assert MachineGpus().reserve(OTHER, 1, 1) == ("2",)
     assert not use_reserved_gpus(TRIAL, ["2"], tmp_path)

@@ -113,10 +113,10 @@ class _SignalDiagnosis:
     is_over: bool
 
     @property
-    def is_built_in_trainer(self) -> bool:
-        """Whether minrl's trainer runs it, so that its settings apply."""
+    def has_known_batches(self) -> bool:
+        """Whether its settings plan steps, and say what each one samples."""
         needed = ("task.name", "rollout.n", "rollout.prompts_per_step")
-        return self.settings.get("program.command") is None and all(name in self.settings for name in needed)
+        return self.settings.get("trainer.steps") != 0 and all(name in self.settings for name in needed)
 
     def ungradable_warning(self) -> str | None:
         """A warning if nearly all responses have no answer that could be graded."""
@@ -137,11 +137,11 @@ class _SignalDiagnosis:
         if not steps or any(self._reward_varied(step) != 0 for step in steps):
             return None
         accuracies = {step.get(keys.REWARD_ACCURACY) for step in steps}
-        if self.is_built_in_trainer and any(_reward_variation(step).get(keys.SCORE) for step in steps):
+        if self.has_known_batches and any(_reward_variation(step).get(keys.SCORE) for step in steps):
             cause = "scores vary, but their verdicts do not: set algorithm.reward=score, or change the task's threshold"
         elif failure := self._describe_cause(steps, "most", MAJORITY_SHARE):
             cause = failure
-        elif not self.is_built_in_trainer or self.settings.get("algorithm.reward") == "score":
+        elif not self.has_known_batches or self.settings.get("algorithm.reward") == "score":
             cause = "the responses to a problem get one score: check that the reward function can read them"
         elif accuracies == {0}:
             cause = "all responses are wrong: compare some with their reference answers, or use easier problems"
@@ -182,7 +182,7 @@ class _SignalDiagnosis:
 
     def _recent_steps(self, samples: int, per_group: int = 1) -> Sequence[Metrics]:
         """The steps that must show a problem: all of a young trial, later the newest. Empty if there are too few."""
-        size = self.settings["rollout.prompts_per_step"] * per_group if self.is_built_in_trainer else None
+        size = self.settings["rollout.prompts_per_step"] * per_group if self.has_known_batches else None
         needed = MIN_STEPS_IF_UNKNOWN if size is None else math.ceil(samples / size)
         return self.steps[-max(needed, WINDOW_STEPS) :] if self.is_over or len(self.steps) >= needed else ()
 
@@ -192,7 +192,7 @@ class _SignalDiagnosis:
         Runs of earlier releases have only verdicts, which decide any reward but the score.
         """
         by_verdict = (
-            self.is_built_in_trainer
+            self.has_known_batches
             and self.settings.get("algorithm.reward") != "score"
             and self.settings["rollout.n"] > 1
         )
@@ -209,7 +209,7 @@ class _SignalDiagnosis:
             keys.VERIFY_TIMEOUT: "time out in the answer checker",
             keys.VERIFY_UNPARSABLE: "are unparsable",
         }[key]
-        if self.is_built_in_trainer:
+        if self.has_known_batches:
             return f"{quantifier} responses {symptom}: {self._suggest_fix(key, steps)}"
         return f"{quantifier} responses {symptom}" + (
             ": raise their maximum length in your trainer" if key == _CUT_OFF else ""

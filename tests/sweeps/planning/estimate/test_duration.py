@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from minrl.config import ProgramConfig
 from minrl.config.compose import compose
 from minrl.config.evaluation_steps import is_evaluated_after
+from minrl.config.schema import ProgramConfig
 from minrl.core import keys
 from minrl.core.host import available_cores
 from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus

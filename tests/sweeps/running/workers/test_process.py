@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from minrl.config import ProgramConfig
+from minrl.config.schema import ProgramConfig
 from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord
 from minrl.sweeps.running.job import TrialJob
 from minrl.sweeps.running.workers.process import PROCESS_DIED_MESSAGE, TrialProcess, TrialProcessResult

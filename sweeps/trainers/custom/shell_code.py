@@ -8,7 +8,13 @@ import re
 from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
 
-from minrl.config.shell import ParsedShellScript, PlaceholderSlot, QuoteContext, ShellWord, SimpleShellCommand
+from minrl.sweeps.trainers.custom.shell import (
+    ParsedShellScript,
+    PlaceholderSlot,
+    QuoteContext,
+    ShellWord,
+    SimpleShellCommand,
+)
 
 # Words that can stand before the name of a program, with options and numbers.
 _COMMAND_PREFIX = re.compile(

@@ -7,8 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from minrl.config.external_trainer import fill_placeholders, list_command_placeholders, list_placeholder_names
 from minrl.core.errors import ConfigError
+from minrl.sweeps.trainers.custom.placeholders import (
+    fill_placeholders,
+    list_command_placeholders,
+    list_placeholder_names,
+)
 
 SHOW = "env printf '%s\\0'"  # a real program, which prints its arguments
 PIECES = (

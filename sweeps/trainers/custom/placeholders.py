@@ -1,21 +1,21 @@
-"""A training command that runs instead of minrl's trainer."""
+"""Finds the placeholders of a command, and fills them so that the shell passes each value unchanged."""
 
 import os
 import re
 import shlex
 import string
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from minrl.config.choices import OPERATIONAL
-from minrl.config.shell import PLACEHOLDER_CHAR, PlaceholderSlot, QuoteContext
-from minrl.config.shell_code import analyze_placeholders
+from minrl.config.schema import ProgramConfig
 from minrl.core.code_copy import (
     source_exists,
 )
 from minrl.core.errors import ConfigError, did_you_mean
+from minrl.sweeps.trainers.custom.shell import PLACEHOLDER_CHAR, PlaceholderSlot, QuoteContext
+from minrl.sweeps.trainers.custom.shell_code import analyze_placeholders
 
 BUILT_IN_PLACEHOLDERS = ("seed", "dir", "variant")  # available to every command
 PORT, RESULTS = "port", "results"  # available too, unless the sweep file gives them a value; the second for `evaluate`
@@ -31,32 +31,6 @@ _VARIABLE_QUOTING = {
     QuoteContext.double: "{}",
     QuoteContext.document: "{}",
 }
-
-
-@dataclass
-class ProgramConfig:
-    """Your trainer instead of minrl's. Only a sweep file with the key `command` sets these."""
-
-    command: str | None = None
-    """The command that trains, with its settings in braces."""
-    resume: str | None = field(default=None, metadata=OPERATIONAL)
-    """The command that continues an interrupted trial."""
-    metrics: str | None = field(default=None, metadata=OPERATIONAL)
-    """Kind of the logs that it writes, and where."""
-    folder: str = field(default=".", metadata=OPERATIONAL)
-    """Where it runs: the folder of the sweep file."""
-    values: dict[str, str] = field(default_factory=dict)
-    """The settings that the command names."""
-    evaluate: str | None = field(default=None, metadata=OPERATIONAL)
-    """The command that evaluates the trained model."""
-    grace: float | None = field(default=None, metadata=OPERATIONAL)
-    """Seconds between SIGTERM and SIGKILL."""
-    time_limit: float | None = field(default=None, metadata=OPERATIONAL)
-    """Seconds after which an attempt fails."""
-    silence: float | None = field(default=None, metadata=OPERATIONAL)
-    """Seconds without output or metrics after which an attempt counts as hung."""
-    hides_gpus: bool = field(default=False, metadata=OPERATIONAL)
-    """Whether the sweep file asks for no GPU, so that the command sees none."""
 
 
 @dataclass(frozen=True)
