@@ -23,6 +23,7 @@ from minrl.sweeps.planning.estimate.needs import (
     print_warning,
 )
 from minrl.sweeps.planning.estimate.totals import VariantsByEstimate, describe_gpu_cost
+from minrl.sweeps.planning.evaluation_examples import describe_evaluation
 from minrl.sweeps.planning.ledger import FINISHED_STATES
 from minrl.sweeps.planning.trials import (
     PlannedTrial,
@@ -33,6 +34,7 @@ from minrl.sweeps.planning.trials import (
 from minrl.sweeps.progress.matrix import render_status_matrix
 from minrl.sweeps.progress.table import format_state_counts, print_differing_settings, print_dropped_values
 from minrl.sweeps.ray_tune.runner import RayTuneRunner
+from minrl.sweeps.running.display import print_expected_time
 from minrl.sweeps.running.local_limits import (
     describe_time,
     estimate_seconds,
@@ -126,6 +128,8 @@ class DryRunner(RayTuneRunner):
                 print_estimates(needs, console)
         with warn_on_error("the example of a trial"):
             _print_example(next(iter(to_run), trials[0]), sweep.sweep_dir, details, console)
+        with warn_on_error("the examples of benchmarks"):
+            _print_evaluations(trials if details else [*to_run, *sweep.to_evaluate], console)
         if not details:
             with warn_on_error("the hint on --details"):
                 _print_details_hint(not why_unknown, bool(to_run) and has_enough_seeds(trials), console)
@@ -147,9 +151,23 @@ def _print_example(trial: PlannedTrial, sweep_dir: Path, details: bool, console:
             trial.config, trial.identity, (sweep_dir / trial.directory).resolve(), details
         )
     if example is not None:
-        heading, text = example
-        console.out(escape_unprintable(f"{heading}:"), style="italic", highlight=False)
-        console.out(text, highlight=False)
+        _print_section(*example, console)
+
+
+def _print_evaluations(trials: Sequence[PlannedTrial], console: Console) -> None:
+    """Each evaluation, as the first of these trials that has it gets it."""
+    shown = set()
+    for trial in trials:
+        for named in trial.evaluations:
+            if named.name not in shown:
+                shown.add(named.name)
+                for heading, text in describe_evaluation(named, trial):
+                    _print_section(heading, text, console)
+
+
+def _print_section(heading: str, text: str, console: Console) -> None:
+    console.out(escape_unprintable(f"{heading}:"), style="italic", highlight=False)
+    console.out(text, highlight=False)
 
 
 def _print_resource_estimates(
@@ -189,6 +207,8 @@ def _print_resource_estimates(
                 _print_least_time_and_cost(sweep, to_run, options, needs, console)
             for line in describe_remedy_costs(to_run, needs, machine, sweep.spec.price):
                 console.print(line, soft_wrap=True)
+    else:
+        print_expected_time(sweep, (), options, console)
     return needs
 
 

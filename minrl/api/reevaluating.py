@@ -11,6 +11,7 @@ from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
 from minrl.records.plan import EMPTY_PLAN, read_plan
+from minrl.sweeps.file.benchmarks import expand_benchmarks
 from minrl.sweeps.file.spec import list_built_in_sweeps, parse_evaluation_name
 from minrl.sweeps.grid.overrides import format_override
 from minrl.sweeps.planning.evaluation_edits import name_evaluation
@@ -27,6 +28,7 @@ def build_named_evaluation(
     overrides: Sequence[str], k: int | None, problems: int | None, greedy: bool, name: str | None
 ) -> tuple[str, tuple[str, ...]]:
     """The name and the settings for the command's arguments. Raises `ConfigError` if they contradict each other."""
+    overrides = expand_benchmarks(overrides)
     if greedy and (k is not None or any(override_key(item) == "evaluation.temperature" for item in overrides)):
         raise ConfigError("--greedy gives one response at temperature 0: leave out --k and evaluation.temperature")
     if is_greedy(overrides):
@@ -39,7 +41,8 @@ def build_named_evaluation(
         words += [f"k-{k or DEFAULT_K}"] if k or not overrides else []
         size = list_size_settings(k or DEFAULT_K, problems)
     words += [f"problems-{problems}"] if problems else []
-    return parse_evaluation_name(name or name_evaluation(words, overrides)), (*size, *overrides)
+    described = [item for item in overrides if not item.startswith("task.data.")]  # these only say where a set is from
+    return parse_evaluation_name(name or name_evaluation(words, described)), (*size, *overrides)
 
 
 def _list_set_names(override: str) -> list[str]:

@@ -34,6 +34,7 @@ def reevaluate_command(
 
     [bold]minrl reevaluate demo[/]                               64 responses to every held-out problem
     [bold]minrl reevaluate my_ablation --k 16 --problems 500[/]
+    [bold]minrl reevaluate my_ablation svamp --k 8[/]           a published benchmark, or a file
     [bold]minrl reevaluate demo --greedy[/]                      only the greedy result
 
     Evaluates the saved models and the base model: nothing is trained, and no

@@ -81,9 +81,14 @@ _COMMON_KEYS = {
         {"title": "a whole number from 0 to 5", "type": "integer", "minimum": 0, "maximum": 5},
     ),
     "evaluations": SweepKey(
-        "{warm: [evaluation.temperature=0.6]}",
-        "Name and settings of each [further evaluation](evaluation.md#several-evaluations) of the trained models.",
-        {"title": "a mapping of names to settings", "type": ["object", "null"], "additionalProperties": _OVERRIDES},
+        "[svamp, mine.jsonl]",
+        "[Further benchmarks](evaluation.md#several-evaluations): their names or paths, or the settings of each.",
+        {
+            "title": "a list of benchmarks, or a mapping of names to settings",
+            "type": ["object", "array", "null"],
+            "items": TEXT,
+            "additionalProperties": _OVERRIDES | {"type": ["array", "string", "null"]},
+        },
     ),
     "resources": SweepKey(
         "{cpus: 1, gpus: 0}",

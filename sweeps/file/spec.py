@@ -18,6 +18,7 @@ from minrl.core.files import parse_user_path
 from minrl.core.schemas import check_schema
 from minrl.core.values import read_yaml
 from minrl.records.plan import PlannedSearch
+from minrl.sweeps.file.benchmarks import expand_benchmarks, is_benchmark, name_benchmark
 from minrl.sweeps.file.schema import build_file_schema
 from minrl.sweeps.file.search_keys import merge_axes, parse_search
 from minrl.sweeps.grid.overrides import decode_axis_value, encode_axis_value
@@ -219,10 +220,7 @@ def _build_spec(content: Any, source: str) -> SweepSpec:
         seeds=_parse_seed_list(content["seeds"]),
         scale=content.get("scale", "tiny"),
         overrides=_parse_overrides(content.get("overrides"), "overrides"),
-        evaluations={
-            parse_evaluation_name(name): _parse_overrides(overrides, f"evaluations.{name}")
-            for name, overrides in (content.get("evaluations") or {}).items()
-        },
+        evaluations=_parse_evaluations(content.get("evaluations") or {}),
         resources=parse_number_mapping(content.get("resources")),
         concurrency=content.get("concurrency"),
         stop=parse_stop_rules(content.get("stop")),
@@ -271,6 +269,23 @@ def parse_evaluation_name(value: Any) -> str:
     if "+" in name or name.startswith("-"):
         raise ConfigError(f"evaluation {name!r} is not a valid name: begin with a letter or a digit, and use no +")
     return name
+
+
+def _parse_evaluations(value: Any) -> dict[str, tuple[str, ...]]:
+    """A list has only benchmarks, each of which is an evaluation with its name."""
+    if isinstance(value, list):
+        if setting := next((item for item in value if not is_benchmark(item)), None):
+            raise ConfigError(f"evaluations: {setting!r} needs a name: write evaluations: {{NAME: [{setting}]}}")
+        expand_benchmarks(value)  # rejects equal names
+        value = {name_benchmark(item): item for item in value}
+    evaluations = {}
+    for name, items in value.items():
+        try:
+            settings = expand_benchmarks([items] if isinstance(items, str) else items or ())
+        except ConfigError as error:
+            raise ConfigError(f"evaluations.{name}: {error}") from error
+        evaluations[parse_evaluation_name(name)] = _parse_overrides(settings, f"evaluations.{name}")
+    return evaluations
 
 
 def _parse_variants(value: Any) -> dict[str, tuple[str, ...]]:

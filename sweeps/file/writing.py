@@ -24,7 +24,7 @@ KEY_COMMENTS = {
     "variants": "The label and the settings of each variant. Delete a line to leave one out.",
     "axes": "Each variant that uses such a setting runs with each of its values.",
     "search": "Each variant gets its best value. Values that lose get no more seeds.",
-    "evaluations": "Further evaluations of the saved models, by name.",
+    "evaluations": "Further benchmarks for the saved models.",
     "seeds": "Each variant runs once with each seed. You can add seeds later: finished trials are kept.",
 }
 _TOP_LEVEL_KEY = re.compile(r"([a-z_]+):")

@@ -10,6 +10,7 @@ from rich.console import Console
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import parse_user_path
 from minrl.sweeps.file.spec import SweepSpec
+from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.custom_code.task_loading import data_path_parameters, data_paths
 from minrl.trainer.data.prepare.display import describe_split, prepare_with_progress
 from minrl.trainer.data.prepare.prepare import PrepareRequest, find_columns
@@ -27,6 +28,7 @@ from minrl.trainer.data.prepare.required_datasets import (
 )
 from minrl.trainer.data.prepare.sources import DatasetSource, open_dataset_source
 from minrl.trainer.data.prepared import read_manifest, was_excluded
+from minrl.trainer.evaluation.named import apply_evaluation_settings
 
 
 @dataclass(frozen=True)
@@ -87,7 +89,10 @@ def prepare_sweep_datasets(spec: SweepSpec, options: DataOptions, console: Conso
 def _list_sweep_datasets(spec: SweepSpec) -> list[RequiredDataset]:
     """The sets of all tasks. A training set that several share excludes the held-out sets of all."""
     datasets: dict[Path, RequiredDataset] = {}
-    for task in {repr(config.task): config.task for config in spec.trainer.iter_unchecked_configs(spec)}.values():
+    trained = {repr(config.task): config for config in spec.trainer.iter_unchecked_configs(spec)}.values()
+    evaluated = [apply_evaluation_settings(config, named) for named in spec.evaluations.values() for config in trained]
+    for task in {repr(config.task): config.task for config in (*trained, *evaluated)}.values():
+        check_task_code_allowed(task, spec.allowed_code, spec.folder)
         for dataset in list_required_datasets(task):
             first = datasets.setdefault(dataset.folder, dataset)
             if (first.source, first.split) != (dataset.source, dataset.split):

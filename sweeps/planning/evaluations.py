@@ -136,7 +136,7 @@ def _check_evaluation(
             raise ConfigError("it needs evaluation.final_k, and trials that were not trained by `minrl tune`")
         if not _changes_task(named.settings) and not _changes_prompts(named.settings):
             continue  # the check of the trial covers its problems
-        with _use_code(named, trial):
+        with use_evaluation_code(named, trial):
             check_task_code_allowed(config.task, [*allowed, *list_task_modules(trial.config.task)], folder)
             if (data_key := data_cache_key(config)) not in checked:
                 checked.add(data_key)
@@ -149,12 +149,12 @@ def _check_evaluation(
         tasks.setdefault(repr((trial.config.task, config.task)), (trial, config.task))
     left_out: set[str] = set()
     for trial, task in tasks.values():
-        with _use_code(named, trial):
+        with use_evaluation_code(named, trial):
             left_out |= find_trained_problems(trial.config.task, task)
     return replace(named, inputs=inputs, left_out=tuple(sorted(left_out)))
 
 
-def _use_code(named: NamedEvaluation, trial: PlannedTrial) -> AbstractContextManager[None]:
+def use_evaluation_code(named: NamedEvaluation, trial: PlannedTrial) -> AbstractContextManager[None]:
     return nullcontext() if named.names_code else use_kept_code(trial)
 
 

@@ -53,7 +53,7 @@ def print_expected_time(
 ) -> float | None:
     expected_s = None
     with warn_on_error("the time estimate"):
-        expected_s = estimate_seconds(sweep, to_run, options) if to_run else None
+        expected_s = estimate_seconds(sweep, to_run, options)
         if expected_s is not None:
             console.print(describe_time(sweep, to_run, expected_s))
     return expected_s

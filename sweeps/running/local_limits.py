@@ -32,10 +32,17 @@ def find_local_memory_limit(
 
 
 def estimate_seconds(sweep: PlannedSweep, trials: Sequence[PlannedTrial], options: RunOptions) -> float | None:
-    """How long these trials will take on this machine, from earlier trials; None if unknown, as on a cluster."""
+    """How long these trials and the sweep's evaluations will take on this machine; None if unknown, as on a cluster."""
     if options.trains_elsewhere:
         return None
-    return estimate_local_seconds(trials, sweep.runs_dir, choose_concurrency(sweep, trials, options))
+    trained = sweep.to_evaluate
+    folders = {trial.directory for trial in trained}
+    trials = [trial for trial in trials if trial.directory not in folders]
+    if not trials and not trained:
+        return None
+    return estimate_local_seconds(
+        trials, sweep.runs_dir, choose_concurrency(sweep, [*trials, *trained], options), trained
+    )
 
 
 def describe_time(sweep: PlannedSweep, trials: Sequence[PlannedTrial], seconds: float) -> str:

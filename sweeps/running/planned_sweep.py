@@ -135,6 +135,15 @@ class PlannedSweep:
         return [trial for trial in trials if trial.identity.trial_id not in finished]
 
     @property
+    def to_evaluate(self) -> list[PlannedTrial]:
+        """Those of `to_run` that are trained, each with only the evaluations that it lacks."""
+        return [
+            replace(trial, evaluations=tuple(named for named in trial.evaluations if named.name in lacking))
+            for trial, row in zip(self.trials, self.rows, strict=True)
+            if (lacking := row.pending_evaluations) and self.has_to_run(row)
+        ]
+
+    @property
     def num_to_evaluate(self) -> int:
         """How many of `to_run` are trained, and only lack a named evaluation."""
         return sum(row.is_trained and self.has_to_run(row) for row in self.rows)

@@ -30,6 +30,7 @@ from minrl.core.errors import ConfigError, MissingError
 from minrl.core.masking import mask_secrets
 from minrl.core.notes import print_note_once
 from minrl.core.rollout import Problem
+from minrl.core.terminal import escape_unprintable
 from minrl.trainer.algorithm.advantage import NO_SCORES_HINT
 from minrl.trainer.algorithm.custom_functions import (
     load_advantage_function,
@@ -256,20 +257,22 @@ def estimate_mean_prompt_tokens(config: TrialConfig) -> int:
     return 0 if summary is None else round((summary.longest_prompt or 0) * summary.mean_share)
 
 
-def first_problem_and_prompt(config: TrialConfig) -> tuple[Problem, str | None] | None:
-    """The first training problem with its whole prompt, which is None without the model's files.
-
-    None if the data are not here.
-    """
+def find_first_problem(config: TrialConfig) -> Problem | None:
+    """The first training problem; None if the data are not here."""
     summary = _data_summary_or_none(config)
-    if summary is None:
-        return None
-    problem, folder = summary.first_problem, find_model_files(config.model)
-    if folder is not None:
-        return problem, render_prompt_from_files(folder, problem, config.model.template_arguments)
-    if is_pretrained(config.model) and problem.chat is not False:
-        return problem, None
-    return problem, problem.prompt
+    return None if summary is None else summary.first_problem
+
+
+def format_example(config: TrialConfig, problem: Problem) -> tuple[str, str]:
+    """Words on how complete the prompt is, and the prompt with its reference. Control characters are escaped."""
+    note, text = "as the model sees it", problem.prompt
+    if (folder := find_model_files(config.model)) is not None:
+        text = render_prompt_from_files(folder, problem, config.model.template_arguments)
+    elif is_pretrained(config.model) and problem.chat is not False:
+        note = "without the chat template, which is not available here"
+        text = "\n".join(f"{message['role']}: {message['content']}" for message in problem.messages)
+    reference = ["its reference answer: " + escape_unprintable(problem.answer)] if problem.answer else []
+    return note, "\n".join([escape_unprintable(text, but="\n"), *reference])
 
 
 def _data_summary_or_none(config: TrialConfig) -> DataSummary | None:

@@ -16,8 +16,9 @@ from minrl.core.host import available_cores
 from minrl.records.directory import TrialRecord
 from minrl.records.plan import EMPTY_PLAN, Plan
 from minrl.records.reevaluation import read_all_metric_lines
+from minrl.sweeps.planning.estimate.evaluations import list_evaluation_work
 from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, TrialRow, TrialState, list_sweep_names, read_trial_rows
-from minrl.sweeps.planning.trials import read_plan
+from minrl.sweeps.planning.trials import PlannedTrial, read_plan
 from minrl.sweeps.trainers.registry import estimate_config_needs
 from minrl.trainer.trial.forecast.compute_time import estimate_trial_flops
 from minrl.trainer.trial.forecast.placement import max_ranks_per_node
@@ -104,6 +105,12 @@ class MeasuredSpeed:
         """The time of a complete trial."""
         training, evaluating = _estimate_train_eval_flops(config)
         return self.training * training + self.evaluating * evaluating + self.rest
+
+    def list_job_seconds(self, to_train: Sequence[PlannedTrial], trained: Sequence[PlannedTrial] = ()) -> list[float]:
+        """The time of each of these trials with its `evaluations`. The `trained` ones need only those."""
+        training = [*(self.estimate_seconds(trial.config) for trial in to_train), *(self.rest for _ in trained)]
+        flops = (sum(work.estimate_flops() for work in part) for part in list_evaluation_work([*to_train, *trained]))
+        return [seconds + self.evaluating * added for seconds, added in zip(training, flops, strict=True)]
 
 
 def find_measured_speed(scale: str, runs_dir: Path) -> MeasuredSpeed | None:

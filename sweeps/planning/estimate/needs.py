@@ -102,18 +102,22 @@ def describe_disk_needs(
 
 
 def estimate_local_seconds(
-    trials: Sequence[PlannedTrial], runs_dir: Path, concurrency: int | None = None
+    to_train: Sequence[PlannedTrial],
+    runs_dir: Path,
+    concurrency: int | None = None,
+    trained: Sequence[PlannedTrial] = (),
 ) -> float | None:
     """How long these trials take on this machine in seconds, estimated from earlier trials of their scale.
 
-    None if none has finished yet, or if their work is unknown.
+    trained: those that lack only their `evaluations`. None if none has finished yet, or if their work is unknown.
     """
+    trials = [*to_train, *trained]
     is_known = trials and not estimate_needs(trials).why_unknown
     speed = find_measured_speed(trials[0].config.scale, runs_dir) if is_known else None
     if speed is None or list_unknown_sizes(trial.config.model for trial in trials):
         return None
     return compute_makespan(
-        (speed.estimate_seconds(trial.config) for trial in trials),
+        speed.list_job_seconds(to_train, trained),
         compute_local_concurrency(trials[0].config, concurrency),
     )
 

@@ -9,6 +9,7 @@ from minrl.config.base_evaluation import base_evaluation_settings
 from minrl.core.durations import format_duration
 from minrl.sweeps.grid.values import GpuPrice
 from minrl.sweeps.planning.estimate.duration import find_measured_speed
+from minrl.sweeps.planning.estimate.evaluations import list_evaluation_work
 from minrl.sweeps.planning.estimate.needs import (
     count_expected_heldout,
     estimate_local_seconds,
@@ -66,12 +67,19 @@ def forecast_sweep_totals(trials: Sequence[PlannedTrial], needs: VariantsByEstim
     if not any(trial.config.resources.gpus for trial in trials):
         return SweepTotals(None, 0.0, disk, "")
     times = []
-    for trial, evaluates_base in zip(trials, mark_base_evaluations(trials), strict=True):
+    added_seconds: dict[str, tuple[float, ...]] = {}
+    marks = mark_base_evaluations(trials)
+    for trial, evaluates_base, added in zip(trials, marks, list_evaluation_work(trials), strict=True):
         need = by_variant[get_grid_cell_name(trial)]
         if need.seconds is None or need.seconds_range is None:
             return SweepTotals(None, 0.0, disk, "")
         scenarios = (need.seconds, *need.seconds_range)
-        times.append([seconds.trial + (seconds.base if evaluates_base else 0.0) for seconds in scenarios])
+        parts = [tuple(seconds.trial + (seconds.base if evaluates_base else 0.0) for seconds in scenarios)]
+        for work in added:
+            if (key := repr(work)) not in added_seconds:
+                added_seconds[key] = work.forecast_seconds()
+            parts.append(added_seconds[key])
+        times.append(list(map(sum, zip(*parts, strict=True))))
     expected, fast, slow = zip(*times, strict=True)
     largest = max((trial.config for trial in trials), key=count_trial_gpus)
     return SweepTotals(
@@ -116,7 +124,7 @@ def describe_gpu_cost(
         return None
     pace = find_measured_speed(trials[0].config.scale, runs_dir)
     if pace is not None:
-        hours = sum_gpu_hours(trials, [pace.estimate_seconds(trial.config) for trial in trials])
+        hours = sum_gpu_hours(trials, pace.list_job_seconds(trials))
         return f"about {_describe_hours(hours, price)}, at the speed of the sweep {pace.sweep}"
     totals = forecast_sweep_totals(trials, needs)
     if totals.seconds is None:

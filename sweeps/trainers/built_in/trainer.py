@@ -14,7 +14,6 @@ from minrl.config.setting_warnings import list_setting_warnings
 from minrl.core.code_copy import CodeCopy
 from minrl.core.garbage import freeze_imports
 from minrl.core.masking import mask_secrets
-from minrl.core.terminal import escape_unprintable
 from minrl.core.values import format_scalar
 from minrl.records.directory import TrialIdentity, TrialStatus
 from minrl.records.log import LOG_FILE
@@ -30,7 +29,7 @@ from minrl.sweeps.trainers.needs import Needs
 from minrl.trainer.evaluation.named import NamedEvaluation
 from minrl.trainer.recording.code_copies import run_from_copy
 from minrl.trainer.recording.recipes import Recipe, build_recipe
-from minrl.trainer.trial.preflight import describe_planned_run, first_problem_and_prompt, summarize_data
+from minrl.trainer.trial.preflight import describe_planned_run, find_first_problem, format_example, summarize_data
 
 
 @dataclass(frozen=True)
@@ -94,16 +93,9 @@ class BuiltInTrainer(Trainer):
         self, config: TrialConfig, identity: TrialIdentity, path: Path, details: bool
     ) -> tuple[str, str] | None:
         """One whole prompt, and its reference. Control characters are escaped."""
-        if not details or (example := first_problem_and_prompt(config)) is None:
+        if not details or (problem := find_first_problem(config)) is None:
             return None
-        problem, text = example
-        template_note = "as the model sees it"
-        if text is None:
-            template_note = "without the chat template, which is not available here"
-            text = "\n".join(f"{message['role']}: {message['content']}" for message in problem.messages)
-        text = escape_unprintable(text, but="\n")
-        if problem.answer:
-            text += "\n" + escape_unprintable(f"its reference answer: {problem.answer}")
+        template_note, text = format_example(config, problem)
         return f"a prompt of {identity.run_name}, {template_note}", text
 
     def estimate_needs(self, configs: Sequence[TrialConfig]) -> Needs:
