@@ -20,7 +20,7 @@ class EvaluationConfig:
     problems: int = 128
     """Most held-out problems to use."""
     record_problems: int = field(default=8, metadata=OPERATIONAL)
-    """Problems whose responses are saved in `samples/`."""
+    """Problems whose responses each evaluation saves, in `samples/` or `responses/`."""
     score_problems: int | None = None
     """Problems for entropy and KL, which cost more than accuracy; null for all."""
     final_k: int | None = field(default=None, metadata=OPERATIONAL)

@@ -265,10 +265,11 @@ def find_first_problem(config: TrialConfig) -> Problem | None:
 
 def format_example(config: TrialConfig, problem: Problem) -> tuple[str, str]:
     """Words on how complete the prompt is, and the prompt with its reference. Control characters are escaped."""
-    note, text = "as the model sees it", problem.prompt
+    note = "as the model sees it"
+    text = None if is_pretrained(config.model) and problem.chat is not False else problem.prompt
     if (folder := find_model_files(config.model)) is not None:
         text = render_prompt_from_files(folder, problem, config.model.template_arguments)
-    elif is_pretrained(config.model) and problem.chat is not False:
+    if text is None:
         note = "without the chat template, which is not available here"
         text = "\n".join(f"{message['role']}: {message['content']}" for message in problem.messages)
     reference = ["its reference answer: " + escape_unprintable(problem.answer)] if problem.answer else []
