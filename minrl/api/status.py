@@ -16,6 +16,7 @@ from minrl.core.installation import require_full_install
 from minrl.core.terminal import open_console
 from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.records.plan import EMPTY_PLAN, DroppedValue
+from minrl.records.runners import ProgressTiming
 from minrl.sweeps.planning.ledger import (
     TrialRow,
     list_sweep_names,
@@ -240,7 +241,7 @@ def watch_until_finished(shared: SharedFolder, console: Console) -> bool:
     sweep_dir = shared.path
     plan = read_plan(sweep_dir)
     assert plan is not None, "who names a sweep has found its plan"
-    progress_options = {"since": plan["submitted_at"], **load_progress_timing(sweep_dir)}
+    progress_options: ProgressTiming = {"since": plan["submitted_at"], **load_progress_timing(sweep_dir)}
     progress = SweepProgress(make_following_ledger(sweep_dir), sweep_dir.name, plan.get("of", ""), **progress_options)
     if progress.description and not console.is_terminal:  # the live table has it as a heading
         console.print(progress.description, soft_wrap=True)

@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Self
+from typing import Self, cast
 
 from rich.console import Console, Group, RenderableType
 from rich.live import Live
@@ -19,6 +19,7 @@ from minrl.core.files import read_checksummed_json, write_checksummed_json
 from minrl.core.nonfatal import open_display, warn_on_error
 from minrl.core.run_score import CURVE_NAME, choose_measure
 from minrl.records.directory import TrialRecord
+from minrl.records.runners import ProgressTiming
 from minrl.sweeps.planning.estimate.duration import estimate_seconds_left
 from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.progress.matrix import (
@@ -79,8 +80,10 @@ class SweepProgress:
     def save_timing(self, sweep_dir: Path) -> None:
         """Saves the inputs of the time estimate, so that other processes show the same remaining time."""
         self._done_before = compute_fraction_done(self.rows())
-        timing = {"at_a_time": self._concurrency, "since": self._since, "expected": self._expected}
-        write_checksummed_json(sweep_dir / PROGRESS_FILE, {**timing, "done_before": self._done_before})
+        timing = ProgressTiming(
+            at_a_time=self._concurrency, since=self._since, expected=self._expected, done_before=self._done_before
+        )
+        write_checksummed_json(sweep_dir / PROGRESS_FILE, timing)
 
     def rows(self, now: bool = False) -> list[TrialRow]:
         if now or self._read_at < 0 or time.monotonic() - self._read_at >= 1.0:
@@ -140,10 +143,10 @@ class SweepProgress:
         return [row for row in rows if (row.updated_at or 0.0) > self._since]
 
 
-def load_progress_timing(sweep_dir: Path) -> dict[str, Any]:
+def load_progress_timing(sweep_dir: Path) -> ProgressTiming:
     """The arguments of `SweepProgress` in the process that runs the sweep; empty if it has not stored any."""
     try:
-        return read_checksummed_json(sweep_dir / PROGRESS_FILE)
+        return cast(ProgressTiming, read_checksummed_json(sweep_dir / PROGRESS_FILE))
     except FileNotFoundError, DamagedError:
         return {}
 

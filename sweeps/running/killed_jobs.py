@@ -10,10 +10,12 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
+from typing import cast
 
 from minrl.core.files import read_json
 from minrl.core.slurm import JobAttempt, SlurmError, list_queued_jobs
 from minrl.records.place import PLACE_FILE
+from minrl.records.runners import WorkerProcess
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.running.locks import JOB_MARK, SWEEP_LOCK_FILE, list_runner_folders, read_lock_holder
 from minrl.sweeps.storage.presence import PROCESS_FILE
@@ -50,7 +52,7 @@ def _read_runner_attempt(folder: Path, is_driver: bool) -> tuple[str | None, Pat
         marks = (mark.removeprefix(JOB_MARK) for mark in read_lock_holder(folder)[2:] if mark.startswith(JOB_MARK))
         return next(marks, None), folder / SWEEP_LOCK_FILE
     with suppress(OSError, ValueError, KeyError):
-        process = read_json(folder / PROCESS_FILE)
+        process = cast(WorkerProcess, read_json(folder / PROCESS_FILE))
         return JobAttempt(process["slurm_job"], "", process["restarts"]).name, folder / PROCESS_FILE
     return None, folder / PROCESS_FILE
 

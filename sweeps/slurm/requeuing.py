@@ -3,10 +3,12 @@
 import os
 from contextlib import suppress
 from pathlib import Path
+from typing import cast
 
 from minrl.core.files import read_json, write_json
 from minrl.core.slurm import JobAttempt
 from minrl.records.directory import TrialRecord
+from minrl.records.runners import StalledAttempts
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.running.locks import lock_submissions
 from minrl.sweeps.slurm.roles import find_job_sweep
@@ -84,12 +86,12 @@ class JobProgress:
         file = shared.path / PROGRESS_DIR / f"{self._attempt.job_id}.json"
         furthest, num_stalled = {}, 0
         with suppress(FileNotFoundError, ValueError):
-            earlier = read_json(file)
+            earlier = cast(StalledAttempts, read_json(file))
             furthest, num_stalled = earlier["steps"], earlier["stalled"]
         furthest = _keep_highest(furthest, self._steps_at_start)
         steps = _keep_highest(furthest, _read_steps(shared))
         num_stalled = num_stalled + 1 if steps == furthest else 0
-        write_json(file, {"steps": steps, "stalled": num_stalled})
+        write_json(file, StalledAttempts(steps=steps, stalled=num_stalled))
         return num_stalled
 
 

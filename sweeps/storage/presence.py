@@ -7,7 +7,7 @@ from contextlib import ExitStack, suppress
 from enum import StrEnum
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Self
+from typing import Self, cast
 from uuid import uuid4
 
 from minrl.core.errors import MachineError
@@ -16,6 +16,7 @@ from minrl.core.locks import is_locked, own_file
 from minrl.core.repeater import PeriodicThread
 from minrl.core.slurm import read_current_attempt
 from minrl.records.owner import HEARTBEAT_S, HEARTBEAT_TIMEOUT_S
+from minrl.records.runners import WorkerProcess
 from minrl.sweeps.storage.shared_folder import WORKERS_DIR, SharedFolder
 
 PROCESS_FILE = "process.json"  # its time is the worker's newest heartbeat
@@ -45,10 +46,11 @@ class WorkerPresence:
         self._heartbeat = PeriodicThread(self._send_heartbeat, HEARTBEAT_S, "heartbeat of the worker")
 
     def __enter__(self) -> Self:
-        process = {"host": socket.gethostname(), "pid": os.getpid()}
+        process: WorkerProcess = {"host": socket.gethostname(), "pid": os.getpid()}
         if (attempt := read_current_attempt()) is not None:
             process |= {"slurm_job": attempt.job_id, "restarts": attempt.restarts}
-        process |= self._shared.describe_lock(self.folder / LOCK_FILE)
+        if (lock := self._shared.describe_lock(self.folder / LOCK_FILE)) is not None:
+            process["lock"] = lock
         self._lock.enter_context(own_file(self.folder / LOCK_FILE))
         self._shared.write(f"{_get_worker_folder(self.name)}/{PROCESS_FILE}", process)
         write_json(self.folder / PROCESS_FILE, process)  # also for commands that see only this machine's copy
@@ -136,23 +138,23 @@ def _seems_alive(shared: SharedFolder, worker: str) -> bool:
     return time.time() - heartbeat_at < HEARTBEAT_TIMEOUT_S if holds_lock is None else holds_lock
 
 
-def _holds_lock(shared: SharedFolder, worker: str, process: dict[str, Any]) -> bool | None:
+def _holds_lock(shared: SharedFolder, worker: str, process: WorkerProcess) -> bool | None:
     """None if only its heartbeat shows whether the worker is there."""
     if process["host"] != socket.gethostname():
         return None
     return is_locked(Path(process.get("lock", shared.path / WORKERS_DIR / worker / LOCK_FILE)), process["pid"])
 
 
-def _is_earlier_attempt(process: dict[str, Any]) -> bool:
+def _is_earlier_attempt(process: WorkerProcess) -> bool:
     attempt = read_current_attempt()
     return attempt is not None and process.get("slurm_job") == attempt.job_id and process["restarts"] < attempt.restarts
 
 
-def _read_process_and_heartbeat(shared: SharedFolder, worker: str) -> tuple[dict[str, Any], float]:
+def _read_process_and_heartbeat(shared: SharedFolder, worker: str) -> tuple[WorkerProcess, float]:
     """A worker's process, and the time of its newest heartbeat. Raises FileNotFoundError if it is gone or corrupted."""
     file = f"{_get_worker_folder(worker)}/{PROCESS_FILE}"
     try:
-        return shared.read(file), shared.read_mtime(file)
+        return cast(WorkerProcess, shared.read(file)), shared.read_mtime(file)
     except ValueError as error:  # `minrl doctor` reports it
         raise FileNotFoundError(file) from error
 

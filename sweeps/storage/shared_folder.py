@@ -107,9 +107,9 @@ class SharedFolder:
     def remove(self, folder: str) -> None:
         shutil.rmtree(self.path / folder, ignore_errors=True)
 
-    def describe_lock(self, file: Path) -> dict[str, str]:
-        """What other processes of this machine need to find the lock on a file in `path`."""
-        return {}
+    def describe_lock(self, file: Path) -> str | None:
+        """Where other processes of this machine find the lock on a file in `path`; None if they have this `path`."""
+        return None
 
     def stop(self, worker: str) -> None:
         """Asks a worker to end after its current step."""

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 from minrl.core.full_disk import is_lack_of_space
 from minrl.core.slurm import (
@@ -29,6 +29,7 @@ from minrl.core.slurm import (
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated
 from minrl.records.plan import EMPTY_PLAN, parse_submission_number
+from minrl.records.runners import StopRecord
 from minrl.records.submissions import read_submissions
 from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
 from minrl.sweeps.planning.trials import read_plan
@@ -183,7 +184,7 @@ def record_stop(shared: SharedFolder) -> None:
     """
     try:
         (shared.path / STOP_RECORD).parent.mkdir(parents=True, exist_ok=True)
-        shared.write(STOP_RECORD, {"submission": read_submission_name(shared), "at": time.time()})
+        shared.write(STOP_RECORD, StopRecord(submission=read_submission_name(shared), at=time.time()))
     except OSError as error:
         if not is_lack_of_space(error):
             raise
@@ -198,7 +199,7 @@ def read_stop_time(shared: SharedFolder) -> float | None:
         status = (shared.path / SUBMIT_LOCK_FILE).stat()
         if status.st_size and status.st_size == parse_submission_number(read_submission_name(shared)):
             return status.st_mtime
-    record = _read_record(shared, STOP_RECORD)
+    record = cast(StopRecord | None, _read_record(shared, STOP_RECORD))
     return float(record["at"]) if record and record["submission"] == read_submission_name(shared) else None
 
 

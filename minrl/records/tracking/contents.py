@@ -8,7 +8,7 @@ import math
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypedDict, cast
 
 from minrl.config.compose import flatten_config, flatten_config_dict
 from minrl.config.run_names import build_run_description
@@ -284,12 +284,21 @@ def final_state_tags(state: LifecycleState, reason: str | None) -> dict[str, str
     return {keys.TAG_STATE: str(state), keys.TAG_FINISH_REASON: str(reason or state)}
 
 
-def read_mirror_file(path: Path) -> dict[str, object]:
+class MirrorLink(TypedDict, total=False):
+    """The content of `MIRROR_FILE`, which finds a trial's run in MLflow."""
+
+    record: str  # the value of the run's tag `keys.TAG_RECORD`
+    run_id: str | None  # its last known id; None while it is being created
+    uri: str  # of its store, without credentials. Absent: unknown
+    complete: bool  # only the first release wrote and read this
+
+
+def read_mirror_file(path: Path) -> MirrorLink:
     """The content of `MIRROR_FILE`.
 
     Empty if the trial was never sent or the file is damaged: then a new run is created.
     """
     try:
-        return read_checksummed_json(path / MIRROR_FILE)
+        return cast(MirrorLink, read_checksummed_json(path / MIRROR_FILE))
     except FileNotFoundError, DamagedError:
         return {}

@@ -29,6 +29,7 @@ from minrl.records.tracking.contents import (
     BENCHMARKS_TABLE,
     GROUPS_TABLE,
     SAMPLES_TABLE,
+    MirrorLink,
     final_state_tags,
     iter_metric_values,
     list_artifact_files,
@@ -268,7 +269,7 @@ class MlflowMirror:
         return tags if self._sweep_id is None else tags | {keys.TAG_SWEEP_ID: self._sweep_id}
 
     def _write_mirror_file(self, record_id: str, run_id: str | None) -> None:
-        content = {"record": record_id, "run_id": run_id, "uri": redact_credentials(self._tracking.uri)}
+        content = MirrorLink(record=record_id, run_id=run_id, uri=redact_credentials(self._tracking.uri))
         write_checksummed_json(self._record.path / MIRROR_FILE, content)
 
     def _send_changes(self) -> None:

@@ -7,32 +7,17 @@ another one has.
 
 import socket
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from enum import StrEnum
 
 from minrl.records.directory import TrialRecord
+from minrl.records.runners import TrialLease
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.storage.presence import WorkerLiveness, WorkerMonitor
 from minrl.sweeps.storage.shared_folder import SharedFolder
 
 LEASES_DIR = ".leases"  # in the sweep's folder
 LEASE_FILE = "lease.json"
-
-
-@dataclass(frozen=True)
-class TrialLease:
-    """A trial that a worker has, or had.
-
-    worker: None after the worker has returned the trial.
-    step: the trial's step at that time.
-    died: how often in a row a process has died with the trial, without any progress.
-    """
-
-    trial: str
-    number: int
-    worker: str | None
-    step: int
-    died: int = 0
 
 
 class TrialAvailability(StrEnum):

@@ -12,6 +12,7 @@ from rich.console import Console
 
 from minrl.core.errors import MachineError
 from minrl.core.nonfatal import warn_on_error
+from minrl.records.runners import TrialLease
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.planning.trials import (
     PlannedTrial,
@@ -23,7 +24,7 @@ from minrl.sweeps.running.central_mirror import lock_sqlite_store, mirror_trials
 from minrl.sweeps.running.mlflow_run import send_ended_trials
 from minrl.sweeps.running.queue import JobQueue
 from minrl.sweeps.running.workers.dead_trials import record_process_death, record_trial_failure
-from minrl.sweeps.running.workers.leases import LeaseManager, TrialAvailability, TrialLease
+from minrl.sweeps.running.workers.leases import LeaseManager, TrialAvailability
 from minrl.sweeps.running.workers.process import TrialProcess, TrialProcessResult
 from minrl.sweeps.storage.bases import BaseModelError, BaseModelTraining
 from minrl.sweeps.storage.presence import WorkerPresence, list_live_workers

@@ -109,8 +109,8 @@ class ObjectStorageFolder(SharedFolder):
             self._bucket.remove(self._get_object_name(f"{folder}/{name}"))
         super().remove(folder)
 
-    def describe_lock(self, file: Path) -> dict[str, str]:
-        return {"lock": str(file.absolute())}  # other processes of this machine may have their own copy
+    def describe_lock(self, file: Path) -> str | None:
+        return str(file.absolute())  # other processes of this machine may have their own copy
 
     def stop(self, worker: str) -> None:
         self._bucket.write(self._get_object_name(f"{WORKERS_DIR}/{worker}/{STOP_FILE}"), b"stop\n")
