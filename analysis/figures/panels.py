@@ -42,6 +42,7 @@ class MetricPanel:
     """One metric with its title and unit.
 
     markers: for a metric that is measured only every few steps. points: shows only these grid cells, if set.
+    shows_outliers: the axis includes outlying runs, because the reader looks for them.
     """
 
     key: str
@@ -49,6 +50,7 @@ class MetricPanel:
     unit: str
     markers: bool = False
     points: tuple[str, ...] | None = None
+    shows_outliers: bool = False
 
     @property
     def range_mode(self) -> str:
@@ -172,7 +174,7 @@ def add_metric_panel(
     figure.update_yaxes(title_text=unit.name, rangemode=panel.range_mode, row=row, col=column)
     if not (bands and _has_bands(table)):
         table = table.assign(low=table["mean"], high=table["mean"])
-    if limits := find_metric_axis_limits(runs, panel.key, table):
+    if not panel.shows_outliers and (limits := find_metric_axis_limits(runs, panel.key, table)):
         y_range = unit.convert_range(pad_axis_range(limits, panel.range_mode == "tozero"))
         figure.update_yaxes(range=y_range, row=row, col=column)
         add_off_axis_arrows(figure, unit.convert_table(table), styles, y_range, row, column)

@@ -1,5 +1,7 @@
 """Draws what each variant's loss did to the tokens."""
 
+from dataclasses import replace
+
 from minrl.analysis.figures.canvas import Drawing, FigureHeading
 from minrl.analysis.figures.panels import MetricPanel, draw_curve_panels
 from minrl.analysis.measures.x_axis import XAxis
@@ -19,6 +21,13 @@ _DEFINITION = "A token's weight is minus the derivative of the loss by its log-p
 
 
 def draw_token_weights(runs: Runs, x: XAxis) -> Drawing:
-    panels = [panel for panel in WEIGHT_PANELS if panel.key in runs.logged]
-    heading = FigureHeading("What the loss did", "The update makes tokens with a weight for them more likely")
-    return draw_curve_panels("token_weights", runs, x, panels, 2, [_DEFINITION], heading)
+    panels = [replace(panel, shows_outliers=True) for panel in WEIGHT_PANELS if panel.key in runs.logged]
+    heading = FigureHeading("What the loss did", "A weight for a response makes its tokens more likely")
+    drawing = draw_curve_panels("token_weights", runs, x, panels, 2, [_DEFINITION], heading)
+    # The sums share a range. Otherwise the tiny weights of a KL loss would fill their panels.
+    sums = drawing.data[drawing.data["key"].isin(keys.WEIGHT_SUMS)]
+    top = 1.05 * sums[["mean", "high"]].max().max()
+    for (row, column), panel in zip(drawing.grid.cells, panels, strict=False):
+        if panel.key in keys.WEIGHT_SUMS and top > 0:
+            drawing.grid.update_yaxes(range=[0, top], row=row, col=column)
+    return drawing

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.long
 
 FOLDER = Path(__file__).parents[2] / "analysis" / "notebooks"
+WEIGHTS = "token_weights.zip"
 ANSWERS = {
     "01_positive_only": "In these runs, training on correct samples alone gives more than 75%",
     "02_filtering": "In these runs, dropping all-wrong groups raises held-out accuracy",
@@ -70,15 +71,18 @@ def test_a_notebook_runs_on_the_shipped_runs_and_is_kept_with_its_pictures(
     opened: list[object] = []
     source = "ablations_asdiv.zip" if name in ANSWERS else "shipped"
     study = shipped if source == "shipped" else asdiv
-    monkeypatch.setattr(minrl.api.opening, "open_study", lambda *given: opened.append(given) or study)
+    studies = {WEIGHTS: minrl.api.opening.open_study(WEIGHTS)}
+    monkeypatch.setattr(
+        minrl.api.opening, "open_study", lambda *given: opened.append(given) or studies.get(str(given[0]), study)
+    )
     notebook, names = nbformat.read(FOLDER / f"{name}.ipynb", as_version=4), dict[str, Any]()
     for cell in (cell for cell in notebook.cells if cell.cell_type == "code"):
         assert cell.execution_count is None
         pictures = [output.data["image/png"] for output in cell.outputs if "image/png" in output.get("data", {})]
-        assert len(pictures) == cell.source.count("study.figure("), "run `make notebooks`"
+        assert len(pictures) == cell.source.count(".figure("), "run `make notebooks`"
         assert "/tmp/" not in str([output.get("data", {}).get("text/html") for output in cell.outputs])
         shown = _run(cell.source, names)
-        if "study.figure(" in cell.source:
+        if ".figure(" in cell.source:
             assert isinstance(shown, go.Figure)
             assert shown.data, cell.source
         if "study.claims(" in cell.source:
@@ -87,7 +91,7 @@ def test_a_notebook_runs_on_the_shipped_runs_and_is_kept_with_its_pictures(
             assert ANSWERS[name] in shown.html
             assert all(re.search(r"± \d|\d% to \d", item) for item in re.findall("<li>.*?</li>", shown.html))
             assert ANSWERS[name] in cell.outputs[0].data["text/html"], "run `make notebooks`"
-    assert opened == [([source], None)]
+    assert opened == [([source], None), *[(WEIGHTS,)] * (name[:2] <= "03")]
 
 
 @pytest.mark.thorough

@@ -8,6 +8,8 @@ bonus acts on all tokens of the vocabulary, and is not a part of it.
 from collections.abc import Sequence
 from typing import NamedTuple
 
+import numpy as np
+import numpy.typing as npt
 import torch
 from torch import Tensor
 
@@ -17,8 +19,8 @@ ROUNDING = 1e-5  # a weight that is this close to that of the KL loss alone, rel
 class TokenWeights(NamedTuple):
     """Of one response, [T] each. is_trained: whether the token has a weight besides that of the KL loss."""
 
-    values: Tensor
-    is_trained: Tensor
+    values: npt.NDArray[np.float32]
+    is_trained: npt.NDArray[np.bool_]
 
 
 class TokenWeightRecorder:
@@ -42,6 +44,7 @@ class TokenWeightRecorder:
         by_row = {}
         for rows, slopes, kl_slopes in self._micro_batches:
             is_trained = ~torch.isclose(slopes, kl_slopes, rtol=ROUNDING, atol=0)
-            for row, values, trained in zip(rows, 0 - slopes.float().cpu(), is_trained.cpu(), strict=True):
+            arrays = (0 - slopes.float()).cpu().numpy(), is_trained.cpu().numpy()  # slicing a tensor is slower
+            for row, values, trained in zip(rows, *arrays, strict=True):
                 by_row[row] = TokenWeights(values[: self._lengths[row]], trained[: self._lengths[row]])
         return by_row

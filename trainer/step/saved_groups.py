@@ -3,7 +3,8 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from torch import Tensor
+import numpy as np
+import numpy.typing as npt
 from transformers import PreTrainedTokenizerBase
 
 from minrl.core.rollout import Problem, Rollout, Verdict
@@ -23,7 +24,7 @@ class _FollowedResponse:
     score: float | None
     parts: Mapping[str, float]
     reward: float
-    weights: Tensor | None = None
+    weights: npt.NDArray[np.float32] | None = None
 
 
 class SavedGroups:
@@ -53,7 +54,7 @@ class SavedGroups:
     def is_right(self, rollout: Rollout) -> bool:
         return self._responses[id(rollout.response_ids)].verdict is Verdict.correct
 
-    def add_weights(self, rollout: Rollout, weights: Tensor) -> None:
+    def add_weights(self, rollout: Rollout, weights: npt.NDArray[np.float32]) -> None:
         """Adds the weights of its tokens in one update."""
         response = self._responses[id(rollout.response_ids)]
         response.weights = weights if response.weights is None else response.weights + weights

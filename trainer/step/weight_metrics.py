@@ -3,13 +3,15 @@
 from collections.abc import Callable, Mapping, Sequence
 from statistics import fmean, median
 
-import torch
-from torch import Tensor
+import numpy as np
+import numpy.typing as npt
 
 from minrl.core import keys
 from minrl.core.rollout import Rollout
 from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.engines.token_weights import TokenWeights
+
+type _Floats = npt.NDArray[np.floating]
 
 
 class WeightSummary:
@@ -29,25 +31,28 @@ class WeightSummary:
             return
         samples = [mini_batch.samples[row] for row in weights]
         lengths = [len(row.values) for row in weights.values()]
-        response = torch.repeat_interleave(torch.tensor(lengths))  # of each token
-        values, is_trained = map(torch.cat, zip(*weights.values(), strict=True))
-        is_right = torch.tensor([self._is_right(sample.rollout) for sample in samples])[response]
-        advantages = torch.cat(
+        response = np.repeat(np.arange(len(lengths)), lengths)  # of each token
+        values, is_trained = map(np.concatenate, zip(*weights.values(), strict=True))
+        is_right = np.array([self._is_right(sample.rollout) for sample in samples])[response]
+        advantages = np.concatenate(
             [
-                torch.full((length,), sample.advantage) if sample.tokens is None else sample.tokens.advantages.cpu()
+                np.full(length, sample.advantage)
+                if sample.tokens is None
+                else sample.tokens.advantages.numpy(force=True)
                 for sample, length in zip(samples, lengths, strict=True)
             ]
-        ).abs()
-        raising, lowering = values.double().clamp(min=0), -values.double().clamp(max=0)
+        )
+        has_advantage = advantages != 0
+        raising, lowering = np.maximum(values, 0, dtype=float), np.maximum(-values, 0, dtype=float)
         self._sums[keys.WEIGHT_FOR_RIGHT] += raising[is_right].sum().item()
         self._sums[keys.WEIGHT_AGAINST_RIGHT] += lowering[is_right].sum().item()
         self._sums[keys.WEIGHT_FOR_WRONG] += raising[~is_right].sum().item()
         self._sums[keys.WEIGHT_AGAINST_WRONG] += lowering[~is_right].sum().item()
         self._trained += int(is_trained.sum())
-        self._with_advantage += int((advantages > 0).sum())
-        self._blocked += int(((advantages > 0) & ~is_trained).sum())
-        counts = (advantages > 0) & is_trained
-        ratio = _compare_long_with_short(lengths, response[counts], values[counts].abs(), advantages[counts])
+        self._with_advantage += int(has_advantage.sum())
+        self._blocked += int((has_advantage & ~is_trained).sum())
+        counts = has_advantage & is_trained
+        ratio = _compare_long_with_short(lengths, response[counts], abs(values[counts]), abs(advantages[counts]))
         if ratio is not None:
             self._length_ratios.append(ratio)
 
@@ -64,18 +69,18 @@ class WeightSummary:
 
 
 def _compare_long_with_short(
-    lengths: Sequence[int], response: Tensor, weights: Tensor, advantages: Tensor
+    lengths: Sequence[int], response: npt.NDArray[np.int_], weights: _Floats, advantages: _Floats
 ) -> float | None:
     """A token's weight per unit of advantage in the longer half of the responses, divided by that in the shorter half.
 
-    The tensors have an entry for each token that counts. None if their responses all have the same length.
+    The arrays have an entry for each token that counts. None if their responses all have the same length.
     """
     if not len(response):
         return None
-    token_lengths = torch.tensor(lengths)[response]
-    middle = median(lengths[row] for row in response.unique().tolist())
+    token_lengths = np.array(lengths)[response]
+    middle = median(lengths[row] for row in set(response.tolist()))
     is_long = token_lengths > middle if middle < token_lengths.max() else token_lengths >= middle
     if is_long.all():
         return None
     long, short = (weights[half].sum() / advantages[half].sum() for half in (is_long, ~is_long))
-    return (long / short).item() if short > 0 else None
+    return float(long / short) if short > 0 else None

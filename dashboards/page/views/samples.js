@@ -256,7 +256,8 @@ function column(group, name, told) {
   const [, wanted] = (!isScored(told) && VERDICTS[state().verdict]) || VERDICTS.all;
   const base = isScored(told) ? formatResult(group.before, "score") : `${Math.round(100 * group.before)}%`;
   const result = `${describe(group, told)}${group.before === null ? "" : `, base ${base}`}`;
-  const scale = group.responses.flatMap((each) => each.token_weights ?? []).reduce((most, weight) => Math.max(most, Math.abs(weight)), 0);
+  const ofVariant = told.problems.flatMap((problem) => problem.groups.filter((one) => one.point === group.point));
+  const scale = ofVariant.flatMap((one) => one.responses).flatMap((each) => each.token_weights ?? []).reduce((most, weight) => Math.max(most, Math.abs(weight)), 0);
   const responses = group.responses.filter(wanted).map((each) => response({ ...each, scale }, told));
   return h("section", {}, h("h3", {}, name), h("p", { class: "faint" }, result), h("div", {}, responses));
 }
@@ -325,7 +326,7 @@ function tokens(each, first, end) {
   });
 }
 
-/** The darkest colour means `scale`, the largest weight in the group. */
+/** The darkest colour means `scale`, the variant's largest weight at this step. */
 function weightedToken(piece, text, weight, scale) {
   const effect = weight ? `weight ${exact(weight)}, so the update makes it ${weight > 0 ? "more" : "less"} likely` : "no gradient";
   const style = { "--strength": scale ? Math.abs(weight) / scale : 0 };

@@ -181,5 +181,5 @@ def test_the_weights_give_the_gradient_of_the_update(models):
     for row, sample in enumerate(batch.samples):
         prompt, response = sample.rollout.prompt_ids, sample.rollout.response_ids
         logits = policy(torch.tensor([[*prompt, *response]])).logits[0, len(prompt) - 1 : -1]
-        (-weights[row].values @ logits.log_softmax(-1)[range(len(response)), response]).backward()
+        (-torch.tensor(weights[row].values) @ logits.log_softmax(-1)[range(len(response)), response]).backward()
     torch.testing.assert_close([parameter.grad for parameter in policy.parameters()], expected, rtol=1e-3, atol=1e-6)
