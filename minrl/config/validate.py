@@ -11,6 +11,7 @@ from typing import Any
 from minrl.config.accelerators import ACCELERATORS
 from minrl.config.algorithm_rules import GROUP_BASELINES, find_algorithm_errors
 from minrl.config.choices import (
+    OPTIMIZERS,
     Attention,
     Dtype,
     EngineBackend,
@@ -18,15 +19,15 @@ from minrl.config.choices import (
     Normalize,
     Offload,
 )
-from minrl.config.method import find_method_setting_errors
 from minrl.config.metrics import describe_unknown_metric
+from minrl.config.model import RESERVED_MODEL_NAMES, parse_variant_at_step
 from minrl.config.schema import (
     EvaluationConfig,
     ModelConfig,
     TrialConfig,
     is_pretrained,
 )
-from minrl.core.errors import ConfigError
+from minrl.core.errors import ConfigError, did_you_mean
 
 MAX_VALUE = 2**31 - 1  # of counts; some parts of torch accept no more
 MAX_VALUE_BY_NAME = {  # by the last part of a key
@@ -46,7 +47,7 @@ def validate_config(config: TrialConfig) -> None:
         *_model_errors(config.model),
         *_machine_errors(config),
         *_engine_errors(config),
-        *find_method_setting_errors(config),
+        *_method_errors(config),
     )
     if errors:
         raise ConfigError(errors[0])
@@ -275,6 +276,32 @@ def _model_errors(model: ModelConfig) -> Iterator[str]:
             "model.sft fine-tunes a given model: name it by model.path, or set model.sft.steps=0 "
             "(the toy base is trained by model.base)"
         )
+
+
+def _method_errors(config: TrialConfig) -> Iterator[str]:
+    """Yields one message for each error in the optimizer, `trainer.start_from` and `model.others`."""
+    optimizer, start = config.optim.optimizer, config.trainer.start_from
+    if optimizer not in OPTIMIZERS and ":" not in optimizer:
+        yield (
+            f"unknown optim.optimizer={optimizer}{did_you_mean(optimizer.lower(), OPTIMIZERS)}: write one of "
+            f"{', '.join(OPTIMIZERS)}, or module:function"
+        )
+    if optimizer != "adamw" and config.engine.backend is EngineBackend.deepspeed:
+        yield (
+            f"optim.optimizer={optimizer} is not supported with DeepSpeed, whose shards and checkpoints are AdamW's: "
+            "set engine=torch, or optim.optimizer=adamw"
+        )
+    for name in config.optim.optimizer_params.keys() & {"lr", "weight_decay", "beta1", "beta2"}:
+        yield f"optim.optimizer_params.{name} would hide a setting: write optim.{name}"
+    if start is not None and parse_variant_at_step(start) is None:
+        yield f"trainer.start_from={start} must name a variant and one of its steps, as in grpo@20"
+    for name, path in config.model.others.items():
+        if name in RESERVED_MODEL_NAMES:
+            yield f"model.others.{name}: a step function has a model of this name already, so choose another"
+        if not isinstance(path, str) or not path:
+            yield f"model.others.{name}={path} must be a folder, a name on the Hugging Face Hub, or VARIANT@STEP"
+        if config.algorithm.step is None:
+            yield f"model.others.{name} has no effect: only a function in algorithm.step can use it, so set that, too"
 
 
 def _machine_errors(config: TrialConfig) -> Iterator[str]:

@@ -11,8 +11,7 @@ data prepare` creates the datasets, and records whether their questions ask for 
 
 import logging
 import random
-from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from enum import StrEnum
 from functools import cache, cached_property
@@ -29,7 +28,7 @@ from minrl.trainer.data.cleaned_files import clean_file, read_uncleaned
 from minrl.trainer.data.column_detection import describe_removed_requests, parse_messages, strip_format_instruction
 from minrl.trainer.data.column_report import ColumnReport, read_column_report
 from minrl.trainer.data.columns import TRAIN_SET_NAME, ColumnSettings, RowReader, assign_column_settings
-from minrl.trainer.data.copies import COPY_RULE, Copy, CopyKind, find_closest_copies, find_split_copies
+from minrl.trainer.data.copies import CopyKind
 from minrl.trainer.data.extra_columns import (
     Example,
     HeldoutGroups,
@@ -41,15 +40,13 @@ from minrl.trainer.data.extra_columns import (
 )
 from minrl.trainer.data.files import DataFile, FileRow
 from minrl.trainer.data.heldout_sample import select_default_heldout
+from minrl.trainer.data.left_out import leave_out_benchmarks, leave_out_held_back
 from minrl.trainer.data.multiple_choice import reduce_to_letter
-from minrl.trainer.data.prepare.published_datasets import PUBLISHED_DATASETS
 from minrl.trainer.data.prepared import (
     DEFAULT_INSTRUCTION,
     PreparedProblem,
     is_tolerance,
-    read_manifest,
     read_prepared_dataset,
-    was_excluded,
 )
 from minrl.trainer.data.reference_checks import check_reference_answers
 from minrl.trainer.data.reward_rows import build_parsed_reward_row, build_unchanged_reward_row
@@ -493,54 +490,18 @@ class MathTask:
     def _find_copies(self) -> dict[str, CopyKind]:
         """The training rows with a held-out question, by id."""
         if self._overlap is None:
-            self._overlap = self._find_copies_of_sets() if self._eval else self._find_copies_of_held_back()
+            if self._eval:
+                left_out = leave_out_benchmarks(self._train, self._eval, self._rows_to_compare, self._bare_problems)
+            else:
+                held_back = {problem.id for problem in self._held_back}
+                rows = self._rows_to_compare(self._train, None)
+                left_out = leave_out_held_back(self._train, rows, held_back, DEFAULT_HELDOUT_NAME)
+            self._overlap = left_out.kinds
+            self._notes += left_out.notes
         return self._overlap
 
-    def _find_copies_of_held_back(self) -> dict[str, CopyKind]:
-        held_back = {problem.id for problem in self._held_back}
-        rows = self._rows_to_compare(self._train, None)
-        ids = find_split_copies(
-            [row for row in rows if row.id not in held_back], [row for row in rows if row.id in held_back]
-        )
-        if ids:
-            self._note_copies(DEFAULT_HELDOUT_NAME, CopyKind.wrapped, len(ids))
-        return dict.fromkeys(ids, CopyKind.wrapped)
-
-    def _find_copies_of_sets(self) -> dict[str, CopyKind]:
-        """Raises `ConfigError` for an exact copy in a prepared set, which was then prepared for other benchmarks."""
-        train = self._train
-        manifest = (read_manifest(train.path) or {}) if train.is_prepared else {}
-        is_checked = manifest.get("set") in PUBLISHED_DATASETS and manifest.get("copy_rule") == COPY_RULE
-        names = [
-            name
-            for name, source in self._eval.items()
-            if not (is_checked and was_excluded(source.path, train.path))  # a million questions would take a minute
-        ]
-        if not names:
-            return {}
-        rows = self._rows_to_compare(train, None)
-        copies = find_closest_copies(rows, [self._rows_to_compare(self._eval[name], name) for name in names])
-        copies += self._find_copies_in_other_templates(names, {copy.row for copy in copies})
-        for (name, kind), count in Counter((names[copy.heldout_set], copy.kind) for copy in copies).items():
-            if kind is CopyKind.exact and train.is_prepared:
-                raise ConfigError(
-                    f"{count} questions of {name} are in the training set {train}: "
-                    f"prepare it again with --exclude {self._eval[name]}"
-                )
-            self._note_copies(name, kind, count)
-        return {rows[copy.row].id: copy.kind for copy in copies}
-
-    def _find_copies_in_other_templates(self, names: Sequence[str], found: Collection[int]) -> list[Copy]:
-        """The further copies, which only show without the templates of the training set and of these benchmarks."""
-        if len({source.phrasing for source in (self._train, *(self._eval[name] for name in names))}) == 1:
-            return []
-        rows = self.list_bare_problems(self._problems(self._train, None))
-        sets = [self.list_bare_problems(self._problems(self._eval[name], name)) for name in names]
-        copies = find_closest_copies(rows, sets)
-        return [copy._replace(kind=CopyKind.wrapped) for copy in copies if copy.row not in found]
-
-    def _note_copies(self, name: str, kind: CopyKind, count: int) -> None:
-        self._notes.append(f"{self._train}: left out, question of {name}{kind.value}: {pluralize(count, 'row')}")
+    def _bare_problems(self, source: DataSource, split_set: str | None) -> list[Problem]:
+        return self.list_bare_problems(self._problems(source, split_set))
 
     def _read(self, source: DataSource, split_set: str | None) -> list[Problem]:
         rows = self._rows(source)
