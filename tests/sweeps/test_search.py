@@ -81,8 +81,8 @@ class Study:
             return "it crashed"
         recorded(job)
         record = TrialRecord(job.path)
-        score = {SCORE: compute_score(*trial)}
-        record.replace_metrics([replace(line, metrics={**line.metrics, **score}) for line in record.metric_lines()])
+        lines, score = record.metric_lines(), compute_score(*trial)
+        record.replace_metrics([replace(line, metrics={SCORE: score if line.step else 0.1}) for line in lines])
         if trial in self.faults:
             record.write_status(replace(record.status(), state=LifecycleState(self.faults[trial])))
         return None
@@ -101,7 +101,7 @@ def test_losing_values_get_two_seeds_and_added_seeds_go_to_the_best(study):
     assert "continues with: 0.25, 0.5, 8, 16" in plan
     summary = study.sweep()
     assert group_seeds(study.trained) == NEEDED
-    print(summary)
+    assert "raft is better than grpo" in summary
     for printed in (study.minrl("status", "small"),):
         assert "raft, lr_scale=16 after 2 seeds" in printed
         assert "points behind lr_scale=8" in printed

@@ -13,8 +13,10 @@ from contextlib import suppress
 from copy import copy
 from dataclasses import dataclass, replace
 
+import numpy as np
 import yaml
 
+from minrl.analysis.statistics.race import run_race
 from minrl.records.directory import MetricLine
 from minrl.records.reevaluation import write_final_metrics
 from minrl.trainer.custom_code.loading import import_custom_object
@@ -28,6 +30,7 @@ DATA_FOLDERS = ("data", "outputs", "my data", ".hidden", "logs")
 DATA_FILES = ("test.csv", "levels.log", "notes.md", "results")
 NOTES = ("out", "notes.json", "results.csv", "todo.yaml", "plot.py", "cache/scores.bin")
 LABELS = ("a", "up", "token", "no_kl", "v1.5")
+SEARCHES = ((2, 4), (4, 8), ())
 MODULE, HELPER, FUNCTIONS = "up.py", "marking.py", ("up", "other")
 
 FUNCTION = """
@@ -54,11 +57,15 @@ if __name__ == "__main__":
 
 @dataclass(frozen=True)
 class ProjectState:
-    """variants: (label, function, value) of each. levels: a constant in each of `FUNCTIONS`."""
+    """variants: (label, function, value) of each. levels: a constant in each of `FUNCTIONS`.
+
+    search: two rates that replace `rate`, of which the second is twice the first. One more may enter at each end.
+    """
 
     variants: tuple[tuple[str, str, str], ...] = (("a", "up", VALUES[0]), ("no_kl", "other", VALUES[0]))
     seeds: tuple[int, ...] = (0, 1)
     rate: int = 1
+    search: tuple[int, ...] = ()
     levels: tuple[int, int] = (0, 0)
     points: int = 0
     data: int = 0
@@ -66,13 +73,31 @@ class ProjectState:
     comment: int = 0
 
     def list_used(self):
-        """What each trial of a fresh sweep reads, by label and seed."""
+        """What each trial that a fresh sweep may need reads, by label, seed and rate."""
         levels = dict(zip(FUNCTIONS, self.levels, strict=True))
         return {
-            (label, seed): [function, levels[function], value, self.points, self.data, self.rate, seed]
+            (label, seed, rate): [function, levels[function], value, self.points, self.data, rate, seed]
             for label, function, value in self.variants
             for seed in self.seeds
+            for rate in self.rates
         }
+
+    @property
+    def rates(self):
+        return [self.search[0] // 2, *self.search, self.search[1] * 2] if self.search else [self.rate]
+
+    def list_needed(self):
+        """The keys of `list_used` that the result of a fresh sweep has."""
+        used = self.list_used()
+        if not self.search:
+            return set(used)
+        needed = set()
+        for label, _, _ in self.variants:
+            scores = [[compute_score(used[label, seed, rate]) for seed in self.seeds] for rate in self.rates]
+            race = run_race(np.array(scores), listed=[1, 2], neighbours=[[1], [0, 2], [1, 3], [2]])
+            for row, num_seeds in race.num_seeds.items():
+                needed |= {(label, seed, self.rates[row]) for seed in self.seeds[:num_seeds]}
+        return needed
 
 
 def compute_score(used):
@@ -114,12 +139,18 @@ class EditedProject(Study):
         self.write(HELPER, f"POINTS = {state.points}\n")
         self.write(f"{self.data_folder}/{self.data_file}", f"{state.data}\n")
         content = self._describe_command() if self.has_custom_trainer else self._describe_settings()
+        if state.search:
+            content |= {"search": {self.rate_key: list(state.search)}, "search_beyond": 1}
         self.write("week.yaml", yaml.safe_dump({"name": "week", "seeds": list(state.seeds), **content}))
+
+    @property
+    def rate_key(self):
+        return "rate" if self.has_custom_trainer else "optim.lr_scale"
 
     def _describe_command(self):
         state = self.state
         arguments = f"{{dir}} {{seed}} {{rate}} {{function}} {{{self.parameter}}} '{self.data_folder}' {{api_key}}"
-        shared = {"rate": state.rate, "api_key": state.api_key}
+        shared = {"api_key": state.api_key} | ({} if state.search else {"rate": state.rate})
         return {
             "command": f"{sys.executable} -S {MODULE} {arguments}",
             "metrics": "jsonl",
@@ -213,6 +244,8 @@ class User:
                 state = replace(state, data=(state.data + 1) % 3)
             case "rate":
                 state = replace(state, rate=3 - state.rate)
+            case "search":
+                state = replace(state, search=choose([rates for rates in SEARCHES if rates != state.search]))
             case "seeds":
                 state = replace(state, seeds=choose([(0, 1), (1, 2), (0, 1, 2)]))
             case "key":

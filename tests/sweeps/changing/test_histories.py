@@ -10,6 +10,7 @@ import os
 import random
 import re
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
@@ -24,7 +25,8 @@ both_trainers = pytest.mark.parametrize("has_custom_trainer", [False, True], ids
 
 def read_scores(project, runs_dir="runs"):
     runs = open_study("week", runs_dir=project.folder / runs_dir).runs
-    return dict(zip(zip(runs["variant"], runs["seed"], strict=True), runs["score"], strict=True))
+    rates = runs[project.rate_key] if project.state.search else [project.state.rate] * len(runs)
+    return dict(zip(zip(runs["variant"], runs["seed"], rates, strict=True), runs["score"], strict=True))
 
 
 def list_findings(printed):
@@ -58,8 +60,9 @@ def check_result(project):
     """Returns whether all scores are those of the present files."""
     expected = {trial: compute_score(used) for trial, used in project.state.list_used().items()}
     scores = read_scores(project)
-    assert scores.keys() == expected.keys()
-    stale = {label for (label, seed), score in scores.items() if score != pytest.approx(expected[label, seed])}
+    stale = {trial[0] for trial, score in scores.items() if score != pytest.approx(expected[trial])}
+    other_race = stale if project.state.search else ()
+    assert not [trial for trial in scores.keys() ^ project.state.list_needed() if trial[0] not in other_race]
     for pair, is_withheld in list_withheld_variants(project).items():
         assert is_withheld or not stale.intersection(pair), "a verdict rests on scores that the file does not give"
         assert stale.intersection(pair) or not is_withheld, "right scores get no verdict"
@@ -86,9 +89,10 @@ class Trainings:
         return repeated
 
 
-def play(folder, monkeypatch, has_custom_trainer, seed, edits=None):
+def play(folder, monkeypatch, has_custom_trainer, seed, edits=None, **start):
     generator = random.Random(f"{seed} {has_custom_trainer}")
     project = EditedProject(folder, monkeypatch, has_custom_trainer, generator.choice)
+    project.state = replace(project.state, **start)
     print(project.parameter, project.data_folder, project.data_file)
     user, trainings = User(project, generator), Trainings(project)
     has_retrained = False
@@ -118,6 +122,13 @@ def test_the_result_depends_on_the_file_and_not_on_its_history(tmp_path, monkeyp
         project.submit("--runs-dir", "fresh")
         expected = {trial: compute_score(used) for trial, used in project.state.list_used().items()}
         assert read_scores(project, "fresh") == pytest.approx(expected)
+
+
+@both_trainers
+@pytest.mark.parametrize("seed", range(int(os.environ.get("MINRL_TEST_SEQUENCES", "1"))))
+def test_the_race_of_a_search_depends_on_the_file_alone(tmp_path, monkeypatch, has_custom_trainer, seed):
+    edits = [*User.EDITS, "search", "search", "seeds", "seeds", "undo", "undo"]
+    play(tmp_path, monkeypatch, has_custom_trainer, seed, edits, search=(2, 4), seeds=(0, 1, 2))
 
 
 def play_until_a_fault_shows(folder, monkeypatch, has_custom_trainer, edits):
