@@ -13,7 +13,7 @@ from minrl.core import keys
 from minrl.core.files import write_checksummed_json
 from minrl.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
 from minrl.records.plan import PLAN_FILE
-from minrl.records.reevaluation import clear_named_evaluation, write_final_metrics
+from minrl.records.reevaluation import write_final_metrics
 from minrl.trainer.step.settings import scheduled_learning_rate
 
 STEPS, PROBLEMS, RESPONSES = 4, 64, 4
@@ -74,7 +74,7 @@ def write_sweep(
             for index, (evaluation, overrides) in enumerate((evaluations or {}).items()):
                 size = {"k": RESPONSES, "problems": PROBLEMS, "overrides": overrides, "fingerprint": evaluation}
                 line = MetricLine(last, 0, make_final_metrics(level / (3 + index)))
-                write_final_metrics(clear_named_evaluation(record, evaluation), line, size)
+                write_final_metrics(record.evaluation_record(evaluation), line, size)
     plan = {"name": "mine", "submitted_at": 0, "variants": variants, "axes": axes, "seeds": list(range(seeds))}
     write_checksummed_json(runs_dir / "mine" / PLAN_FILE, {**plan, "trials": entries})
     return runs_dir / "mine"

@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from minrl.analysis.runs import ALL_KEYS, Runs
+from minrl.analysis.runs.evaluations import follow_plan
 from minrl.analysis.runs.frames import build_metric_table
 from minrl.analysis.runs.origins import find_variant_outputs
 from minrl.analysis.runs.upgrade import StoredSweep, upgrade_runs
@@ -16,6 +17,7 @@ def assemble_runs(
 ) -> Runs:
     """The runs in today's form, with the metrics that match the shell patterns `metric_keys`."""
     table, history, axes, plan, _, imported = upgrade_runs(stored)
+    table, history = follow_plan(table, history, plan)
     return Runs(
         sweep,
         table,

@@ -19,7 +19,8 @@ from minrl.core.values import pluralize
 from minrl.records.directory import LifecycleState, TrialRecord
 from minrl.records.earlier_ends import find_earlier_end, list_earlier_end_steps
 from minrl.records.plan import EMPTY_PLAN, Plan
-from minrl.records.reevaluation import read_final_eval_settings
+from minrl.records.planned_results import HEADLINE, PlannedResults
+from minrl.records.reevaluation import list_missing_evaluations
 from minrl.records.repair import find_record_damage
 from minrl.records.stop_request import read_stop_request
 from minrl.records.tracking.contents import final_state_tags
@@ -54,10 +55,9 @@ def _apply_planned_trial(run: StoredRun, trial: Mapping[str, Any], folder: Path 
         has_reached_target = run.tags.get(keys.TAG_FINISH_REASON) not in (None, LifecycleState.done)
         if is_done and not has_reached_target:
             return _mark_as_waiting(run, _WAITS_AT_STEP + steps)
-    if is_done and folder is not None and trial.get("evaluate") is not None:
-        evaluation = read_final_eval_settings(TrialRecord(folder)) or {}
-        if evaluation.get("evaluate") != trial["evaluate"]:
-            return _mark_as_waiting(run, "waits for its evaluation")
+    key = PlannedResults.from_entry(trial, {}).keys.get(HEADLINE)
+    if is_done and folder is not None and key and list_missing_evaluations(TrialRecord(folder), {HEADLINE: key}):
+        return _mark_as_waiting(run, "waits for its evaluation")  # its curve must not stand in for that result
     return run
 
 

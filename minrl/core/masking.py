@@ -22,7 +22,7 @@ MASK = "MASKED"  # a plain word in YAML, in overrides, in the shell and in Markd
 _MIN_KNOWN_LENGTH = 3  # a shorter secret would match any text
 _MAX_PLAIN_LENGTH = 256  # a longer value in a text is masked without a look, so that no text is scanned many times
 # In a plan, their keys are labels and no names of settings.
-_LABELLED_SECTIONS = ("variants", "settings.inputs", "evaluations", "trials.evaluations")
+_LABELLED_SECTIONS = ("variants", "settings.inputs", "evaluations", "trials.evaluations", "trials.results")
 _HASHED_MASK = re.compile(rf"{MASK}-[0-9a-f]{{4,}}")
 
 _LOGIN = re.compile(

@@ -8,7 +8,7 @@
     samples/step_<k>.parquet   eval/step_<k>.json, .parquet   checkpoints/step_<k>/   policy/   policies/step_<k>/
     groups/step_<k>.parquet    a few groups of each training step
     evaluation.json   final/step_<k>.parquet   the final evaluation (`records.reevaluation`)
-    evaluations/<name>/   the same files for each named evaluation   evaluating/   the status of the job that adds them
+    evaluations/<label>/   the same files for each further result   evaluating/  the status of the job that adds them
     policies/averaged/   averaged/step_<k>.parquet   the averaged weights, and their part of that evaluation
     ends/step_<k>/     the trial as it had finished before it took more steps (`records.earlier_ends`)
     SHA256SUMS         checksums of a finished trial's permanent files, for `sha256sum --check`
@@ -63,10 +63,11 @@ POLICIES_DIR = "policies"  # the folder of the policies that `trainer.keep_polic
 FINAL_DIR, AVERAGED_DIR = keys.FINAL_FOLDERS  # for the last weights, and for the averaged ones
 RESULT_FOLDERS = (*keys.FINAL_FOLDERS, keys.RESPONSES_FOLDER, *REPLACED_FOLDERS)  # they belong to evaluation.json
 OUTPUT_DIR = "output"  # what a trainer writes in a layout of its own
+ENDS_DIR = "ends"
 EVALUATING_DIR = "evaluating"
 AVERAGED_POLICY_DIR = f"{POLICIES_DIR}/averaged"  # the folder of the policy with these weights
 PROGRAM_KEY: Final = "program"
-TRAINED_KEY: Final = "trained"  # in environment.json: how a custom trainer has ended, if only its evaluation is left
+TRAINED_KEY: Final = "trained"  # in environment.json: up to 0.9, how a custom trainer ended before `evaluate`
 REHEARSALS_DIR = ".rehearsals"  # in place of a sweep's name, for the trials of a rehearsal; no sweep can have it
 REWARD_REPORT_FILE = "rewards.txt"
 # The C versions, if PyYAML has them.
@@ -386,9 +387,9 @@ class TrialRecord:
         """The files that show which problems the final evaluation solved."""
         return [file for folder in RESULT_FOLDERS for file in sorted((self.path / folder).glob("step_*"))]
 
-    def evaluation_record(self, name: str) -> TrialRecord:
-        """The folder of a named evaluation, which has the files of a final evaluation."""
-        return TrialRecord(self.path / keys.EVALUATIONS / name)
+    def evaluation_record(self, label: str) -> TrialRecord:
+        """The folder of a further result, which has the files of a final evaluation (`records.reevaluation`)."""
+        return TrialRecord(self.path / keys.EVALUATIONS / label)
 
     def list_evaluation_records(self) -> dict[str, TrialRecord]:
         return {folder.name: TrialRecord(folder) for folder in sorted(self.path.glob(f"{keys.EVALUATIONS}/[!.]*/"))}

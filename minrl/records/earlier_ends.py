@@ -14,6 +14,7 @@ from minrl.core.files import atomic_folder, link_or_copy, read_bytes, write_atom
 from minrl.records.backup import BACKUP_FILE, read_existing_files, update_backup
 from minrl.records.checksums import CHECKSUMS_FILE, find_checksum_mismatches, write_checksums
 from minrl.records.directory import (
+    ENDS_DIR,
     ORIGIN_FILE,
     POLICIES_DIR,
     RESULT_FOLDERS,
@@ -24,7 +25,6 @@ from minrl.records.directory import (
 from minrl.records.reevaluation import FINAL_EVAL_FILE
 from minrl.records.system_metrics import SYSTEM_FILE
 
-ENDS_DIR = "ends"
 # These are copied, because a trial appends to its metrics, which would change a hard link, too.
 _COPIED_FILES = (
     "config.yaml",

@@ -4,19 +4,22 @@
 `trainer.evaluation.named.resolve_evaluation` turns the second into the first. `records.reevaluation` stores results.
 """
 
-from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, field, fields, replace
 from typing import Any, Self
 
 from minrl.config import TrialConfig
 from minrl.config.choices import Dtype, GeneratorBackend, ToolErrors
-from minrl.config.compose import apply_overrides
+from minrl.config.compose import apply_overrides, override_key
 from minrl.config.evaluation import list_final_response_counts
 from minrl.config.sampling import eval_sampling_options
+from minrl.core.file_hashes import hash_json
+from minrl.core.masking import MASK, find_secrets, mask_secrets
 
 # Parameters of the tasks for data files. `take` belongs to the prompt, because the prompt asks for that format.
 PROMPT_PARAMS = ("instruction", "system", "chat", "take")
 CHECKER_PARAMS = ("checker", "expects", "tolerance")
+CODE_SETTINGS = ("task.name", "task.reward", "task.correct_by", "task.tools", "task.environment")
 
 
 @dataclass(frozen=True)
@@ -211,3 +214,46 @@ class Evaluation:
         content = asdict(self)
         del content["execution"], content["problems"]["sources"]
         return content
+
+
+@dataclass(frozen=True)
+class NamedEvaluation:
+    """A further evaluation of a sweep, as its plan stores it. settings: the overrides of a trial's settings.
+
+    inputs: the hashes of the data and the code that only these name, by label.
+    left_out: the ids of the problems that do not count, because a trial of the sweep trains on their questions.
+    is_added: a command has added it, so it stays although the sweep file does not have it.
+    """
+
+    name: str
+    settings: tuple[str, ...]
+    inputs: Mapping[str, str] = field(default_factory=dict)
+    left_out: tuple[str, ...] = ()
+    is_added: bool = False
+
+    @property
+    def fingerprint(self) -> str:
+        """Shows whether two sweeps have the same evaluation. It reveals no secret."""
+        if find_secrets(self.settings):
+            return f"{MASK}-{self._hash_with(mask_secrets(self.settings))}"
+        return self.unmasked_fingerprint
+
+    @property
+    def unmasked_fingerprint(self) -> str:
+        return self._hash_with(self.settings)
+
+    def _hash_with(self, settings: Sequence[str]) -> str:
+        return hash_json([settings, sorted(self.inputs.values()), self.left_out])
+
+    @property
+    def names_code(self) -> bool:
+        """If it does, it means the user's present files. Otherwise it runs the trial's submitted code."""
+        return any(override_key(setting) in CODE_SETTINGS and ":" in setting for setting in self.settings)
+
+    def to_dict(self) -> dict[str, Any]:
+        return {item.name: getattr(self, item.name) for item in fields(NamedEvaluation)}
+
+    @staticmethod
+    def from_dict(content: Mapping[str, Any]) -> NamedEvaluation:
+        settings, left_out = tuple(content["settings"]), tuple(content["left_out"])
+        return NamedEvaluation(content["name"], settings, content["inputs"], left_out, content["is_added"])

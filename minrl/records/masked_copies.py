@@ -57,8 +57,9 @@ def mask_plan(plan: Plan) -> Plan:
     folders = {}
     for entry, original in zip(masked.get("trials", ()), plan.get("trials", ()), strict=True):
         entry.pop("evaluate", None)  # only the trial's folder is compared with this hash
-        for name, digest in entry.get("evaluations", {}).items():
-            entry["evaluations"][name] = mask_digest(digest, plan["evaluations"][name]["settings"])
+        for digests in (entry.get("results", {}), entry.get("evaluations", {})):
+            for name, digest in digests.items():  # a result of an earlier release may have a hash of a secret
+                digests[name] = mask_digest(digest, plan["evaluations"][name]["settings"] if name else public)
         if entry.get("axes") != original.get("axes") and "directory" in entry:
             identity = TrialIdentity("", entry["variant"], entry["seed"], entry["trial_id"], entry["axes"])
             entry["directory"] = folders[original["directory"]] = identity.folder

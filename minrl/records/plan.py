@@ -28,8 +28,11 @@ class PlanEntry(TypedDict):
     trial_id: str
     directory: str  # the name of its folder
     steps: int  # its planned length; 0 for a custom trainer
-    evaluations: NotRequired[dict[str, str]]  # the fingerprint of each of its named evaluations
-    evaluate: NotRequired[str | None]  # the hash of a custom trainer's evaluation command
+    # The key of the result of each evaluation, by name (`records.planned_results`). Absent: see the next two
+    results: NotRequired[dict[str, str]]
+    evaluations: NotRequired[dict[str, str]]  # up to 0.9: the fingerprint of each named evaluation that can run
+    evaluate: NotRequired[str]  # up to 0.9: the hash of a custom trainer's evaluation command
+    has_weights: NotRequired[bool]  # whether it can get the results that it lacks. Absent: it can
     stop_reason: NotRequired[str]  # the user has stopped it. Readers add this, so only archives store it
 
 

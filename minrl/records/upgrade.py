@@ -5,12 +5,14 @@ No other module of the trainer asks which release wrote a folder. Settings have 
 """
 
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
 from minrl.config.pretrained import HUB_NAMES
 from minrl.core import keys
+from minrl.core.masking import MASK
 from minrl.records.environment import StoredWatchedFile, StoredWatchedFiles, TrialEnvironment
+from minrl.records.evaluation import NamedEvaluation
 from minrl.records.result_versions import RESULTS_VERSION
 
 # Up to 0.8, a trial recorded the label of the last correction that concerned it.
@@ -30,10 +32,36 @@ REPLACED_FOLDERS = tuple(REPLACED_PREFIX + folder for folder in keys.FINAL_FOLDE
 REEVALUATED = "reevaluated"  # today's name of the evaluation that replaced it
 
 
-def has_replaced_evaluation(content: Mapping[str, Any]) -> bool:
-    """Whether this content of evaluation.json is a later evaluation, in the place of the planned one."""
-    has_other_settings = content["asked"].get("overrides") and "fingerprint" not in content["asked"]
-    return bool(has_other_settings) or any(key.startswith(REPLACED_PREFIX) for key in content["metrics"])
+def has_replaced_evaluation(asked: Mapping[str, Any], metrics: Collection[str]) -> bool:
+    """Whether these entries of evaluation.json are a later evaluation, in the place of the planned one."""
+    has_other_settings = asked.get("overrides") and "fingerprint" not in asked
+    return bool(has_other_settings) or any(key.startswith(REPLACED_PREFIX) for key in metrics)
+
+
+def upgrade_result_request(asked: Mapping[str, Any], label: str) -> tuple[str, str | None]:
+    """The name and the key of the result in the folder with this label.
+
+    Up to 0.9, the label was its name. The hash of its settings, or of the command `evaluate`, serves as its key.
+    """
+    return asked.get("name", label), asked.get("key") or asked.get("fingerprint") or asked.get("evaluate")
+
+
+def list_former_result_keys(entry: Mapping[str, Any], plan: Mapping[str, Any]) -> dict[str, str]:
+    """The `results` of a trial in a plan up to 0.9. It listed none for a trial without weights."""
+    by_name = {
+        name: content.get("masked_fingerprint") or NamedEvaluation.from_dict(content).unmasked_fingerprint
+        for name, content in plan.get("evaluations", {}).items()
+        if MASK not in str(content["settings"])  # as in an archive, whose results have other hashes
+    }
+    return {**by_name, **entry.get("evaluations", {}), **({"": entry["evaluate"]} if "evaluate" in entry else {})}
+
+
+def upgrade_evaluation_settings(settings: Sequence[str]) -> list[str]:
+    """The overrides of a trial's settings with which 0.9 ran a named evaluation. It reset no part of the grader."""
+    named = {setting.lstrip("+~").partition("=")[0] for setting in settings}
+    turns = ["evaluation.max_turns=null"] if "task.max_turns" in named else []
+    length = ["evaluation.max_response_length=null"] if "rollout.max_response_length" in named else []
+    return [*turns, *settings, *length]
 
 
 def upgrade_replaced_key(key: str) -> str:

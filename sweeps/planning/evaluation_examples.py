@@ -4,10 +4,11 @@ from collections.abc import Iterator
 
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
+from minrl.records.evaluation import NamedEvaluation
 from minrl.sweeps.planning.evaluations import use_evaluation_code
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.data.heldout_sample import select_fixed_sample
-from minrl.trainer.evaluation.named import NamedEvaluation, resolve_evaluation
+from minrl.trainer.evaluation.named import resolve_evaluation
 from minrl.trainer.trial.evaluation_check import summarize_evaluation
 from minrl.trainer.trial.preflight import format_example
 

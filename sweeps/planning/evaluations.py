@@ -9,25 +9,28 @@ from typing import Any
 
 from minrl.config import TaskConfig, TrialConfig
 from minrl.config.compose import override_key
-from minrl.core.errors import ConfigError, MissingError
+from minrl.core.code_copy import read_from_copy
+from minrl.core.errors import ConfigError, DamagedError, MissingError
 from minrl.core.keys import EVALUATIONS
 from minrl.core.masking import MASK, is_masked, mask_certain_secrets
 from minrl.core.notes import print_note_once
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
 from minrl.records.directory import TrialRecord
+from minrl.records.evaluation import NamedEvaluation
 from minrl.records.plan import EMPTY_PLAN, read_plan
-from minrl.records.reevaluation import list_missing_evaluations, read_named_eval_settings
+from minrl.records.reevaluation import list_stored_results, select_results
 from minrl.records.submissions import get_submission_file, is_own_submission
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.code import use_kept_code
 from minrl.sweeps.planning.history import SweepHistory
-from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
+from minrl.sweeps.planning.ledger import MAIN_RESULT, TrialRow, TrialState, read_ledger
 from minrl.sweeps.planning.plan_changes import format_trial_names
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.custom_code.permission import check_task_code_allowed
-from minrl.trainer.evaluation.named import FINAL_SETTINGS, NamedEvaluation, apply_evaluation_settings, list_task_modules
+from minrl.trainer.evaluation.named import FINAL_SETTINGS, apply_evaluation_settings, list_task_modules
+from minrl.trainer.evaluation.planned import KnownResult, PlannedEvaluation
 from minrl.trainer.evaluation.settings import list_modules_in_overrides
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX, hash_trial_inputs
 from minrl.trainer.trial.evaluation_check import check_evaluation, find_trained_problems
@@ -48,8 +51,38 @@ def build_evaluations_entry(evaluations: Sequence[NamedEvaluation]) -> dict[str,
 
 def list_evaluated_configs(trial: PlannedTrial) -> list[TrialConfig]:
     """The trial's configuration in each named evaluation that changes its task."""
-    changing = (named for named in trial.evaluations if _changes_task(named.settings))
-    return [apply_evaluation_settings(trial.config, named.settings) for named in changing]
+    changing = (planned.value for planned in trial.evaluations if trial.has_weights and _changes_task(planned.settings))
+    return [evaluation.apply_to(trial.config) for evaluation in changing if evaluation is not None]
+
+
+class EvaluationResolver:
+    """Gives each trial its evaluations. The seeds of a grid cell share the named ones, which are resolved once."""
+
+    def __init__(self, named: Sequence[NamedEvaluation]) -> None:
+        self._named = named
+        self._by_point: dict[str, list[PlannedEvaluation]] = {}
+
+    def resolve(self, trial: PlannedTrial) -> list[PlannedEvaluation]:
+        point = trial.identity.point
+        if not self._named or point not in self._by_point:
+            with read_from_copy(trial.code):
+                self._by_point[point] = trial.trainer.plan_evaluations(
+                    trial.recipe, trial.identity.variant, self._named
+                )
+        return self._by_point[point]
+
+
+def list_known_results(trial: Path) -> list[KnownResult]:
+    """Those in a trial's folder. A trial with a corrupted record is repaired before it is evaluated."""
+    try:
+        stored = list_stored_results(TrialRecord(trial))
+    except DamagedError:
+        return []
+    return [
+        KnownResult(result.key, tuple(result.asked.get("overrides", ())), result.asked.get("evaluation"))
+        for result in stored
+        if result.key is not None
+    ]
 
 
 def plan_evaluations(
@@ -92,8 +125,7 @@ def plan_evaluations(
         allowed = [*spec.allowed_code, *choices.allow_code]
         allowed += list_modules_in_overrides(named.settings) if is_from_user else []
         try:
-            checked = _check_evaluation(named, trials, allowed, None if named.is_added else spec.folder)
-            planned[name] = checked.keep_secrets_out(earlier.get(name))
+            planned[name] = _check_evaluation(named, trials, allowed, None if named.is_added else spec.folder)
         except ConfigError as error:
             message = f"evaluation {name}: {error}"
             if named.is_added and name not in choices.added_evaluations:
@@ -108,7 +140,7 @@ def _drop_failed_additions(evaluations: Mapping[str, NamedEvaluation], sweep_dir
     """Leaves out what a command has added, if it has failed and no trial has it. It would block all later ones."""
     rows = read_ledger(sweep_dir) if any(named.is_added for named in evaluations.values()) else []
     failed = {name for row in rows if row.state is TrialState.failed for name in row.pending_evaluations}
-    failed -= {name for row in rows for name in read_named_eval_settings(TrialRecord(row.path))}
+    failed -= {name for row in rows for name in select_results(TrialRecord(row.path))}
     return {name: named for name, named in evaluations.items() if not (named.is_added and name in failed)}
 
 
@@ -190,13 +222,10 @@ def describe_evaluations(
         if named.left_out:
             questions = pluralize(len(named.left_out), "question")
             yield f"{named.name} leaves out {questions} of the training set, for all trials"
-    fingerprints = {named.name: named.fingerprint for named in evaluations}
     rows_by_names = defaultdict(list)
     for trial, row in zip(trials, rows, strict=True):
-        if row.state is TrialState.diverged:  # it never had a model to evaluate
-            continue
-        if not trial.evaluations and (names := list_missing_evaluations(TrialRecord(row.path), fingerprints)):
-            rows_by_names[", ".join(names)].append(row)
+        if trial.unreachable_results and row.state is not TrialState.diverged:  # which never had a model to evaluate
+            rows_by_names[", ".join(name or MAIN_RESULT for name in trial.unreachable_results)].append(row)
     for joined, group in rows_by_names.items():
         yield (
             f"warning: no saved model is left to evaluate {joined} for {pluralize(len(group), 'trial')} "

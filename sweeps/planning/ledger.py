@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 from minrl.core import keys, run_score
 from minrl.core.errors import ConfigError, DamagedError, did_you_mean
-from minrl.core.file_hashes import MIN_CACHED_AGE_NS
+from minrl.core.file_hashes import MIN_CACHED_AGE_NS, hash_json
 from minrl.core.machine_check import MIN_FREE_BYTES, is_quota_used_up
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.run_score import Measure
@@ -36,10 +36,10 @@ from minrl.records.environment import TrialEnvironment
 from minrl.records.owner import read_current_phase, resolve_state
 from minrl.records.place import TrialPlace, read_trial_place
 from minrl.records.plan import EMPTY_PLAN, DroppedValue, Plan, find_plan_file, list_sweep_folders, read_plan
+from minrl.records.planned_results import PlannedResults
 from minrl.records.reevaluation import (
     FINAL_EVAL_FILE,
     list_missing_evaluations,
-    read_final_eval_settings,
     read_final_metrics,
 )
 from minrl.records.repair import find_record_damage, read_status_despite_loss
@@ -65,13 +65,14 @@ class TrialState(StrEnum):
     failed = "failed"
 
 
-TO_EVALUATE = "to evaluate"
+TO_EVALUATE, EVALUATION_FAILED = "to evaluate", "evaluation failed"
+MAIN_RESULT = "final result"  # among the pending evaluations: that of a custom trainer's command `evaluate`
 FINISHED_STATES = tuple(map(TrialState, keys.ENDED))
 FINISHED_OR_FAILED = (*FINISHED_STATES, TrialState.failed)
 _WITH_PLACE = (TrialState.running, TrialState.failed)
 # All that the row of a finished, intact trial comes from. The folder itself changes when a file appears or disappears.
 _ROW_FILES = (".", "status.json", "environment.json", "trial.json", "config.yaml", "metrics.jsonl", FINAL_EVAL_FILE)
-_ROW_ENTRY_KEYS = ("variant", "seed", "axes", "trial_id", "steps", "evaluate", keys.EVALUATIONS)
+_ROW_ENTRY_KEYS = ("variant", "seed", "axes", "trial_id", "steps", "results", "has_weights", "evaluate", "evaluations")
 _JSON_KEYS = {"state": "standing", "is_outdated": "other_code", "phase": "doing", "crash_count": "died"}
 
 
@@ -87,7 +88,7 @@ class TrialRow:
     ended_at: the last step of a trial that was done, if the sweep now has more steps.
     warnings: why the trial has no signal to learn from (`trainer.trial.display.no_signal`), and those about its custom
     code.
-    pending_evaluations: the named ones that a finished trial lacks. Its state is then that of the job that adds them.
+    pending_evaluations: those that a finished trial lacks. Its state is then that of the job that adds them.
     place: where it runs, or where it has failed.
     is_damaged: whether a record is corrupted or missing. A finished trial then stays finished, and has a warning.
     """
@@ -120,13 +121,19 @@ class TrialRow:
 
     @property
     def state_name(self) -> str:
-        """The state as users read it. A trial that only waits for a named evaluation is not called interrupted."""
-        return TO_EVALUATE if self.pending_evaluations and self.state is TrialState.interrupted else str(self.state)
+        """The state as users read it. A trial that only lacks an evaluation is not called interrupted or failed."""
+        names = {TrialState.interrupted: TO_EVALUATE, TrialState.failed: EVALUATION_FAILED}
+        return names.get(self.state, str(self.state)) if self.pending_evaluations else str(self.state)
 
     @property
     def is_trained(self) -> bool:
-        """Whether its training has ended, although it may lack named evaluations."""
+        """Whether its training has ended, although it may lack evaluations."""
         return self.state in FINISHED_STATES or bool(self.pending_evaluations)
+
+    @property
+    def has_result(self) -> bool:
+        """Whether it is trained, and waits at most for named evaluations."""
+        return self.is_trained and MAIN_RESULT not in self.pending_evaluations
 
     def read_late_result(self, measure: Measure) -> float | None:
         """The mean of a finished trial's held-out curve over the last quarter of the steps."""
@@ -149,7 +156,7 @@ class TrialRow:
 
     def read_result(self, measure: Measure) -> float | None:
         """The trial's result (`minrl.core.run_score`); None until the trial has finished."""
-        if not self.is_trained:
+        if not self.has_result:
             return None
         return measure.read(self.metrics) if self.has_final_evaluation else self.read_late_result(measure)
 
@@ -283,9 +290,13 @@ def list_trial_ends(rows: Iterable[TrialRow]) -> dict[str, TrialEnd]:
     """What a search needs to know of the trials that have ended, by their ids."""
     ends = {}
     for row in rows:
-        if row.is_trained or row.state is TrialState.failed:
-            state = TrialState.done if row.pending_evaluations else row.state
-            ends[row.trial_id] = TrialEnd(state, row.path, None if row.is_damaged else f"{row.step} {row.updated_at}")
+        if row.has_result or row.state is TrialState.failed:
+            state = TrialState.done if row.pending_evaluations and row.has_result else row.state
+            scores = hash_json(
+                {key: value for key, value in row.metrics.items() if key.startswith(keys.AFTER_TRAINING)}
+            )
+            version = None if row.is_damaged else f"{row.step} {row.updated_at} {scores}"
+            ends[row.trial_id] = TrialEnd(state, row.path, version)
     return ends
 
 
@@ -427,8 +438,6 @@ def _build_trial_row(record: TrialRecord, entry: Mapping[str, Any], glance: bool
     state = _determine_state(record, status, entry["steps"])
     if fault and state not in FINISHED_STATES:
         state = TrialState.failed
-    elif state is TrialState.done and not fault and _lacks_evaluation(record, entry):
-        state = TrialState.interrupted
     loss_warnings = [str(fault)] if fault and state in FINISHED_STATES else []
     signal_warnings: Sequence[str] = ()
     with warn_on_error("the search for warnings"):
@@ -445,7 +454,7 @@ def _build_trial_row(record: TrialRecord, entry: Mapping[str, Any], glance: bool
         steps=entry["steps"] or (status.steps if status else 0),
         metrics={
             **(status.metrics if status else {}),
-            **(_read_final_metrics_or_empty(record) if state in FINISHED_STATES else {}),
+            **(_read_final_metrics_or_empty(record, entry) if state in FINISHED_STATES else {}),
         },
         reason=str(fault) if fault and not loss_warnings else _find_state_reason(record, status, state),
         started_at=status.started_at if status else None,
@@ -458,8 +467,7 @@ def _build_trial_row(record: TrialRecord, entry: Mapping[str, Any], glance: bool
         place=read_trial_place(record.path, status.host) if status and not fault and state in _WITH_PLACE else None,
         is_damaged=fault is not None,
     )
-    has_policy = state is TrialState.done or (state is TrialState.stopped and (record.path / "policy").is_dir())
-    pending = list_missing_evaluations(record, entry.get(keys.EVALUATIONS, {})) if has_policy and not fault else []
+    pending = _list_pending_evaluations(record, entry) if can_be_evaluated(record.path, state) and not fault else []
     return _with_pending_evaluations(row, pending) if pending else row
 
 
@@ -476,19 +484,24 @@ def _with_pending_evaluations(row: TrialRow, names: Sequence[str]) -> TrialRow:
     )
 
 
-def _read_final_metrics_or_empty(record: TrialRecord) -> Mapping[str, float]:
-    try:
-        return read_final_metrics(record)
+def _read_final_metrics_or_empty(record: TrialRecord, entry: Mapping[str, Any]) -> Mapping[str, float]:
+    try:  # the entry may be of a plan that is not yet written
+        return read_final_metrics(record, PlannedResults.from_entry(entry, {}) if "results" in entry else None)
     except DamagedError:  # reported as a fault, except with `glance`
         return {}
 
 
-def _lacks_evaluation(record: TrialRecord, entry: Mapping[str, Any]) -> bool:
-    """Whether the entry has a command `evaluate`, and the trial does not have its results."""
+def _list_pending_evaluations(record: TrialRecord, entry: Mapping[str, Any]) -> list[str]:
+    wanted = PlannedResults.from_entry(entry, {}).keys if entry.get("has_weights", True) else {}
     try:
-        return entry.get("evaluate") not in (None, (read_final_eval_settings(record) or {}).get("evaluate"))
+        return [name or MAIN_RESULT for name in list_missing_evaluations(record, wanted)]
     except DamagedError:  # as above
-        return False
+        return []
+
+
+def can_be_evaluated(trial: Path, state: str) -> bool:
+    """Whether a trial has ended with a model. One that has diverged, or was stopped before it began, has none."""
+    return state == TrialState.done or (state == TrialState.stopped and (trial / "policy").is_dir())
 
 
 def _read_environment(record: TrialRecord) -> TrialEnvironment | None:

@@ -14,6 +14,7 @@ from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.seeds import parse_seeds
 from minrl.records.directory import TrialIdentity
 from minrl.records.plan import EMPTY_PLAN, Scheduling, list_submission_files
+from minrl.records.planned_results import PlannedResults
 from minrl.records.submissions import (
     SubmissionRecord,
     get_submission_file,
@@ -25,7 +26,7 @@ from minrl.sweeps.file.changes import ALL_TRIALS, NO_CHANGES, SweepChanges, Tria
 from minrl.sweeps.file.spec import SweepSpec, list_built_in_files, load_spec
 from minrl.sweeps.grid.sweep_grid import SPECS_DIR, find_code_folder
 from minrl.sweeps.grid.values import parse_tuning_record
-from minrl.sweeps.planning.evaluations import list_evaluated_configs, read_planned_evaluations
+from minrl.sweeps.planning.evaluations import EvaluationResolver, list_evaluated_configs, read_planned_evaluations
 from minrl.sweeps.planning.kept_code import list_unallowed_files
 from minrl.sweeps.planning.plan_settings import read_planned_configs, read_planned_inputs, with_seeds
 from minrl.sweeps.planning.trials import PlannedTrial, read_plan
@@ -166,7 +167,7 @@ def select_resumed_trials(record: SubmissionRecord, spec: SweepSpec, changes: Sw
 def load_submitted_trials(record: SubmissionRecord, sweep_dir: Path, folder: Path) -> list[PlannedTrial]:
     """The trials with their ids, settings and code, for a sweep file that is now in `folder`."""
     copies: dict[str, CodeCopy] = {}
-    evaluations = read_planned_evaluations(record.plan)
+    resolver = EvaluationResolver(list(read_planned_evaluations(record.plan).values()))
     trials = []
     for name, config in read_planned_configs(record.plan).items():
         entry, submitted = record.entries[name], record.trials[name]
@@ -180,11 +181,13 @@ def load_submitted_trials(record: SubmissionRecord, sweep_dir: Path, folder: Pat
             forks=ForkPlan(tuple(own_forks), tuple((label, tuple(steps)) for label, steps in other_forks)),
             code=copies[repr(submitted.code)],
             origin=submitted.origin,
-            evaluations=tuple(evaluations[evaluation] for evaluation in entry.get("evaluations", ())),
+            has_weights=entry.get("has_weights", True),
             inputs=read_planned_inputs(record.plan, name, record),
             submitted_directory=name,
         )
-        trials.append(trial)
+        keys = PlannedResults.from_entry(entry, {}).keys
+        evaluations = (replace(own, key=keys[own.name]) for own in resolver.resolve(trial) if own.name in keys)
+        trials.append(replace(trial, evaluations=tuple(evaluations)))
     return trials
 
 

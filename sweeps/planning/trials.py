@@ -17,7 +17,7 @@ from minrl.config.compose import flatten_config
 from minrl.config.run_names import RunDescription, format_run_descriptions
 from minrl.config.schema import TRUNKS_KEY, find_trunk_references
 from minrl.config.trunks import NO_FORKS, ForkPlan, embed_trunk_configs
-from minrl.core.code_copy import CodeCopy, read_from_copy
+from minrl.core.code_copy import CodeCopy
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import RUNS_FORMAT_VERSION
 from minrl.core.masking import MASK, find_secrets, is_masked
@@ -34,12 +34,11 @@ from minrl.sweeps.planning.shared_evaluation import (
     choose_evaluation_temperature,
     with_evaluation_temperature,
 )
-from minrl.sweeps.trainers.custom import commands as external
 from minrl.sweeps.trainers.inputs import TrialInputs
 from minrl.sweeps.trainers.interface import GridCell, Trainer
 from minrl.sweeps.trainers.needs import Needs
 from minrl.sweeps.trainers.registry import estimate_config_needs, get_trial_trainer
-from minrl.trainer.evaluation.named import NamedEvaluation
+from minrl.trainer.evaluation.planned import PlannedEvaluation
 from minrl.trainer.recording.recipes import Recipe, SettingRules
 from minrl.trainer.recording.trial_ids import name_trial
 
@@ -62,7 +61,8 @@ class PlannedTrial:
     private_files: the code that has no copy, because it is private or ignored by git.
     kept_from: the number of the submission whose code it stays on, although the files have changed.
     origin: a folder in the sweep's folder that has this trial under another name. The trial starts as a copy of it.
-    evaluations: the named ones that it gets after its training.
+    evaluations: those that it gets after its training. has_weights: false if it can get no further one.
+    unreachable_results: the names of those that it lacks in that case.
     submitted_directory: the folder that its submission has named. Later releases may name it differently.
     replacement: set in the submission that decides to train it again (`sweeps.planning.retraining`).
     """
@@ -77,7 +77,9 @@ class PlannedTrial:
     private_files: tuple[str, ...] = field(default=(), kw_only=True)
     inputs: Mapping[str, str] = field(default_factory=dict, kw_only=True)
     rules: SettingRules = field(default=SettingRules(), kw_only=True, repr=False)
-    evaluations: tuple[NamedEvaluation, ...] = field(default=(), kw_only=True)
+    evaluations: tuple[PlannedEvaluation, ...] = field(default=(), kw_only=True)
+    has_weights: bool = field(default=True, kw_only=True)
+    unreachable_results: tuple[str, ...] = field(default=(), kw_only=True, compare=False)
     submitted_directory: str = field(default="", kw_only=True, compare=False)
     replacement: Replacement | None = field(default=None, compare=False)
 
@@ -353,12 +355,10 @@ def _build_plan_entry(trial: PlannedTrial) -> PlanEntry:
         "trial_id": identity.trial_id,
         "directory": trial.directory,
         "steps": trial.config.trainer.steps,
+        "results": {evaluation.name: evaluation.key for evaluation in trial.evaluations},
     }
-    if trial.evaluations:
-        entry["evaluations"] = {evaluation.name: evaluation.fingerprint for evaluation in trial.evaluations}
-    if trial.config.program.evaluate:
-        with read_from_copy(trial.code):
-            entry["evaluate"] = external.hash_evaluate_command(trial.config, identity.variant)
+    if not trial.has_weights:
+        entry["has_weights"] = False
     return entry
 
 

@@ -79,7 +79,8 @@ def print_sweep_summary(
     elif is_selection_done and num_left:
         console.print(f"{num_left} of {len(rows)} trials left: run the sweep without --seeds and --variants for them")
     elif has_failed:
-        console.print(f"next: read the logs, then {again} for the failed trials")
+        failed = "the failed trials" if any(row.state_name == TrialState.failed for row in rows) else "the evaluations"
+        console.print(f"next: read the logs, then {again} for {failed}")
     elif num_left:
         console.print(f"{num_left} of {len(rows)} trials left: {again} to resume")
     elif test is not None:

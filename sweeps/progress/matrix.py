@@ -105,7 +105,7 @@ def _format_optional_columns(
         name: {label: measure.format(means.get(label)) for label in by_label}
         for name, means in measure_named_scores(rows, measure).items()
     }
-    counted = {label: [row for row in trials if row.is_trained] or trials for label, trials in by_label.items()}
+    counted = {label: [row for row in trials if row.has_result] or trials for label, trials in by_label.items()}
     for name, key in OPTIONAL_COLUMNS.items():
         columns[name] = {
             label: format_metric(mean_or_none(row.metrics.get(key) for row in trials))

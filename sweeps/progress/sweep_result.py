@@ -70,7 +70,7 @@ def describe_grid_cells(rows: Sequence[TrialRow], result: Brief | None, archived
         return result
     if archived is not None:
         return describe_means(Comparisons([relabel_runs(archived, archived.runs["point"], ())], checks=False))
-    finished = [row for row in rows if row.is_trained]
+    finished = [row for row in rows if row.has_result]
     runs = load_trials([row.path for row in finished], ALL_KEYS) if finished else None
     if runs is None:
         return Brief("")
@@ -88,7 +88,7 @@ def build_means_table(rows: Sequence[TrialRow], result: Brief) -> TextTable:
     issues = {row.variant: row.issues for row in result.rows}
     seeds = dict.fromkeys((row.label for row in rows), 0)
     for row in rows:
-        seeds[row.label] += row.is_trained
+        seeds[row.label] += row.has_result
     marks = {label: ", ".join(filter(None, (not_done.get(label), issues.get(label)))) for label in seeds}
     headings = ["variant", "seeds", *(["before training"] if columns else []), *(column.heading for column in columns)]
     lines = []

@@ -13,7 +13,7 @@ from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.core.values import join_truncated
 from minrl.records.plan import DroppedValue
 from minrl.records.search import describe_dropped_values
-from minrl.sweeps.planning.ledger import TO_EVALUATE, TrialRow, TrialState
+from minrl.sweeps.planning.ledger import EVALUATION_FAILED, TO_EVALUATE, TrialRow, TrialState
 from minrl.sweeps.planning.plan_changes import format_trial_names
 from minrl.sweeps.progress.matrix import (
     STATE_COLOURS,
@@ -112,7 +112,8 @@ def format_settings_by_variant(by_variant: Mapping[str, Mapping[str, str]]) -> d
 
 def format_state_counts(rows: Sequence[TrialRow]) -> str:
     """``3 done, 2 running, 7 planned``, in the order of `TrialState`."""
-    counts = {state: sum(row.state_name == state for row in rows) for state in (*TrialState, TO_EVALUATE)}
+    states = (*TrialState, TO_EVALUATE, EVALUATION_FAILED)
+    counts = {state: sum(row.state_name == state for row in rows) for state in states}
     return ", ".join(f"{count} {state}" for state, count in counts.items() if count) or "no trials"
 
 
@@ -150,7 +151,8 @@ def format_trial_details(rows: Sequence[TrialRow]) -> list[Text]:
         log = f"\n  log: {first.path / 'log.txt'}" if _is_in_runs_folder(first) else ""
         places = list(dict.fromkeys(str(row.place) for row in (first, *others) if row.place is not None))
         where = f"\n  on: {join_truncated(places, MAX_LISTED_TRIALS, '; ')}" if places else ""
-        lines.append(Text(f"failed: {names}: {first.reason or _describe_step_and_reason(first)}{log}{where}", "red"))
+        reason = first.reason or _describe_step_and_reason(first)
+        lines.append(Text(f"{first.state_name}: {names}: {reason}{log}{where}", "red"))
     return lines
 
 
@@ -160,7 +162,7 @@ def describe_failure(row: TrialRow) -> str:
 
 
 def _describe_trials_in_state(
-    rows: Sequence[TrialRow], state: TrialState, describe_row: Callable[[TrialRow], str]
+    rows: Sequence[TrialRow], state: str, describe_row: Callable[[TrialRow], str]
 ) -> list[Text]:
     """Lines for the first trials with this state, and the number of the others."""
     matching = [row for row in rows if row.state_name == state]

@@ -37,7 +37,7 @@ def choose_sweep_measure(rows: Iterable[TrialRow]) -> Measure:
 
 def measure_variant_scores(rows: Sequence[TrialRow]) -> dict[str, VariantScore]:
     """The score of each grid cell that has finished trials with a held-out evaluation, by label."""
-    finished = [row for row in rows if row.is_trained and row.metrics]
+    finished = [row for row in rows if row.has_result and row.metrics]
     by_variant: dict[str, list[TrialRow]] = {}
     by_label: dict[str, list[TrialRow]] = {}
     for row in finished:

@@ -21,7 +21,7 @@ from minrl.core.run_score import CURVE_NAME, choose_measure
 from minrl.records.directory import TrialRecord
 from minrl.records.runners import ProgressTiming
 from minrl.sweeps.planning.estimate.duration import estimate_seconds_left
-from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, FINISHED_STATES, TrialRow, TrialState
+from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, FINISHED_STATES, MAIN_RESULT, TrialRow, TrialState
 from minrl.sweeps.progress.matrix import (
     compute_fraction_done,
     format_summary_metrics,
@@ -335,7 +335,7 @@ def _strip_progress(activity: str) -> str:
 def _describe_evaluated_trial(row: TrialRow, names: Sequence[str]) -> str:
     """The results of these named evaluations. That of the training has not changed."""
     measure = choose_measure(row.metrics)
-    scores = measure_named_scores([row], measure)
+    scores = {**measure_named_scores([row], measure), MAIN_RESULT: {row.label: row.score}}
     results = [f"{name} {measure.format(scores.get(name, {}).get(row.label))}".strip() for name in names]
     return f"{row.name}: evaluated, {', '.join(results)}"
 
@@ -351,4 +351,4 @@ def _describe_ended_trial(row: TrialRow) -> str:
     optional_metrics = {"last entropy": entropy, "last KL": kl}  # other trainers may not log them
     numbers = [result, *(f"{name} {value}" for name, value in optional_metrics.items() if value)]
     summary = ", ".join(numbers) if training or held_out else "no steps"
-    return f"{row.name}: {row.state} at step {row.progress}, {row.reason or summary}"
+    return f"{row.name}: {row.state_name} at step {row.progress}, {row.reason or summary}"

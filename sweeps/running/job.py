@@ -8,6 +8,7 @@ import time
 from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
+from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +29,8 @@ from minrl.records.stop_request import read_stop_request
 from minrl.records.submissions import choose_code_modes
 from minrl.records.tracking.parent import sync_sweep_to_mlflow
 from minrl.records.tracking.store import MlflowTarget
+from minrl.sweeps.planning.ledger import can_be_evaluated
+from minrl.sweeps.running.evaluating import run_evaluations
 from minrl.sweeps.storage.interface import SHARED_DISK, Storage
 from minrl.sweeps.trainers.interface import Attempt, LauncherFactory, Progress, Trainer
 from minrl.sweeps.trainers.registry import get_trial_trainer
@@ -35,7 +38,7 @@ from minrl.trainer.custom_code.frozen_code import freeze_custom_code
 from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.custom_code.stop_signals import StopSignalInterrupt
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
-from minrl.trainer.evaluation.named import NamedEvaluation
+from minrl.trainer.evaluation.planned import PlannedEvaluation
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX
 from minrl.trainer.recording.resuming import has_more_steps
 from minrl.trainer.trial.gpus import RESERVED_VARIABLE, use_reserved_gpus
@@ -56,7 +59,7 @@ class TrialJob:
 
     code_folder: the folder of the sweep file, if custom modules are in it. cwd: where the sweep was submitted.
     inputs: the hashes of its data at that time. code: the copy of its code.
-    evaluations: the named ones. The trial gets those that it lacks after its training, or in place of it.
+    evaluations: the trial gets those that it lacks after its training, or in place of it.
     gpus: what each rank reserves; default: `resources.gpus`. devices: the GPUs' ids, unless Ray assigns them.
     submission: the name of the submission. restarts: how often its runner has stopped it in order to start it again.
     place, slots: where it runs, if the runner has chosen that.
@@ -85,7 +88,7 @@ class TrialJob:
     place: TrialPlace | None = None
     slots: tuple[str, ...] = ()
     avoided: frozenset[str] | None = None
-    evaluations: tuple[NamedEvaluation, ...] = ()
+    evaluations: tuple[PlannedEvaluation, ...] = ()
     mask_key: str | None = None
 
     def __repr__(self) -> str:
@@ -173,22 +176,29 @@ class TrialRunner:
         self._statuses = self._train_and_evaluate(job.trainer.train(self._attempt))
 
     def _train_and_evaluate(self, training: Progress) -> Progress:
-        """Runs the `training` unless the trial has finished it, and then the named evaluations that it lacks."""
+        """Runs the `training` unless the trial has finished it, and then the evaluations that it lacks."""
         job, record = self._job, TrialRecord(self._storage.path)
         needs_training = not self._is_only_evaluated()
         if needs_training:
             yield from training
-        missing = list_missing_evaluations(record, {named.name: named.fingerprint for named in job.evaluations})
-        if not missing or (needs_training and not (record.path / "policy").is_dir()):  # a diverged trial has none
+        missing = list_missing_evaluations(record, {planned.name: planned.key for planned in job.evaluations})
+        status = record.status() if missing else None
+        if status is None or (needs_training and not can_be_evaluated(record.path, status.state)):
             return
-        if needs_training and job.config.resources.gpus:
+        if needs_training and job.config.resources.gpus and any(planned.value for planned in job.evaluations):
             raise NewProcessError("the evaluations start in a new process, which has all of the GPU's memory")
-        evaluations = [named for named in job.evaluations if named.name in missing]
-        if on_copy := [named for named in evaluations if not named.names_code]:
-            yield from job.trainer.evaluate(self._attempt, on_copy)
-        if on_files := [named for named in evaluations if named.names_code]:
+        yield from run_evaluations(record, sorted(job.evaluations, key=attrgetter("names_code")), self._evaluate)
+        self._send_to_mlflow("the evaluations for MLflow")
+
+    def _evaluate(self, evaluation: PlannedEvaluation) -> Progress:
+        if evaluation.names_code:  # it means the user's present files, so those on the submitted copy come first
             self._code.close()
-            yield from job.trainer.evaluate(self._attempt, on_files)
+        return self._job.trainer.evaluate(self._attempt, evaluation)
+
+    def _send_to_mlflow(self, what: str) -> None:
+        if self._job.tracking is not None and (record := TrialRecord(self._storage.path)).exists:
+            with warn_on_error(what):
+                sync_sweep_to_mlflow(self._job.tracking, self._job.identity.sweep, [record])
 
     def _is_only_evaluated(self) -> bool:
         """Whether the job has evaluations, and its trial has finished training."""
@@ -230,9 +240,7 @@ class TrialRunner:
             raise
         except Exception as error:
             log.exception("the trial failed")
-            if self._job.tracking is not None and (record := TrialRecord(self._storage.path)).exists:
-                with warn_on_error("the traceback for MLflow"):
-                    sync_sweep_to_mlflow(self._job.tracking, self._job.identity.sweep, [record])
+            self._send_to_mlflow("the traceback for MLflow")
             self.close()
             return {"done": True, ERROR_KEY: f"{type(error).__name__}: {error}".splitlines()[0]}
         # Problems with storage are not the trial's fault, so this may raise, and the trial restarts elsewhere.

@@ -9,13 +9,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from minrl.core.values import pluralize
+from minrl.records.evaluation import NamedEvaluation
 from minrl.records.origin import read_origin
 from minrl.records.origin_differences import read_accepted_edits
 from minrl.records.plan import Plan, read_plan
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.edits import EditReview, KeptTrial, ProjectEdits
-from minrl.sweeps.planning.evaluations import plan_evaluations
+from minrl.sweeps.planning.evaluations import EvaluationResolver, list_known_results, plan_evaluations
 from minrl.sweeps.planning.history import StoredTrial, SweepHistory, read_stored_trials
 from minrl.sweeps.planning.ledger import (
     FINISHED_STATES,
@@ -42,7 +43,7 @@ from minrl.sweeps.storage.other_sweeps import find_finished_elsewhere
 from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.trial_reuse import find_reusable_trials
-from minrl.trainer.evaluation.named import NamedEvaluation
+from minrl.trainer.evaluation.planned import KnownResult, adopt_stored_key
 
 if TYPE_CHECKING:
     from minrl.sweeps.storage.archived_trials import ArchivedTrial
@@ -54,7 +55,7 @@ class PlannedSweep:
 
     history: the sweep's folder as the trials were matched with it.
     reused, archived: the trials that are finished in another sweep or in an archive, by id.
-    evaluations: the named ones. A trial without a saved model does not get them.
+    evaluations: the named ones, as the sweep defines them. Each trial has them as it gets them.
     missing: the models and datasets that this machine lacks.
     """
 
@@ -203,15 +204,26 @@ def match_sweep(
 
 
 def attach_evaluations(sweep: PlannedSweep, storage: Storage, missing: list[str] | None = None) -> PlannedSweep:
-    """Gives the trials the sweep's named evaluations. The arguments and the errors are those of `plan_evaluations`."""
+    """Gives each trial its evaluations. The arguments and the errors are those of `plan_evaluations`."""
     evaluations = tuple(plan_evaluations(sweep.spec, sweep.choices, sweep.history, sweep.trials, missing))
-    if not evaluations:
-        return sweep
+    resolver = EvaluationResolver(evaluations)
+    by_trial = [resolver.resolve(trial) for trial in sweep.trials]
+    if not any(by_trial):
+        return replace(sweep, trials=[replace(trial, evaluations=()) for trial in sweep.trials])
     trials = []
-    for trial, row in zip(sweep.trials, sweep.rows, strict=True):
-        source = sweep.reused.get(row.trial_id, row.path if row.is_trained else None)
-        is_gone = row.trial_id in sweep.archived or (source is not None and not storage.has_saved_models(source))
-        trials.append(replace(trial, evaluations=() if is_gone else evaluations))
+    for trial, row, planned in zip(sweep.trials, sweep.rows, by_trial, strict=True):
+        known, has_weights = [], True
+        if (archived := sweep.archived.get(row.trial_id)) is not None:
+            known = [KnownResult(logged.key, logged.settings) for logged in archived.results.values()]
+            has_weights = False
+        elif (source := sweep.reused.get(row.trial_id, row.path if row.is_trained else None)) is not None:
+            known, has_weights = list_known_results(source), storage.has_saved_models(source)
+        adopted = tuple(adopt_stored_key(evaluation, trial.recipe, known) for evaluation in planned)
+        known_keys = {result.key for result in known}
+        lacking = tuple(
+            evaluation.name for evaluation in adopted if not has_weights and evaluation.key not in known_keys
+        )
+        trials.append(replace(trial, evaluations=adopted, has_weights=has_weights, unreachable_results=lacking))
     return replace(sweep, trials=trials, evaluations=evaluations)
 
 

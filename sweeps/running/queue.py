@@ -270,7 +270,7 @@ class JobQueue:
             inputs=submitted.inputs,
             gpus=submitted.gpus,
             code=trial.code,
-            evaluations=trial.evaluations,
+            evaluations=trial.evaluations if trial.has_weights else (),
             submission=self.record.name,
             mask_key=self.record.plan.get("private_key"),
             source=replace(self.record.source, inputs=submitted.inputs),

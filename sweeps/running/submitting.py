@@ -186,8 +186,9 @@ def _build_submission_plan(sweep: PlannedSweep, options: RunOptions, description
         plan = choices.resumes.plan.copy()
         if previous is None or previous["trials"] != plan["trials"]:
             raise ConfigError(f"another submission has just changed {spec.name}: run this command again")
-        if sweep.evaluations:
+        if any(trial.evaluations for trial in trials):
             plan["trials"] = build_plan_entries(trials)
+        if sweep.evaluations:
             plan["evaluations"] = build_evaluations_entry(sweep.evaluations)
         return plan | {"submitted_at": time.time(), "code_hash": RESULTS_VERSION}
     plan = build_plan(spec, trials, RESULTS_VERSION)

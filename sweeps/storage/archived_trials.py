@@ -10,6 +10,7 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
+from minrl.analysis.runs.evaluations import HEADLINE, LoggedEvaluation, read_logged_evaluations
 from minrl.analysis.runs.frames import ORIGIN
 from minrl.analysis.runs.slices import keep_runs_without_axes
 from minrl.analysis.runs.source import parse_archive_source
@@ -50,6 +51,15 @@ class ArchivedTrial:
         runs = replace(self.runs, plan=None)
         alone = keep_runs_without_axes(runs, runs.runs[runs.runs["run_id"] == self.row["run_id"]], ())
         return measure_trial(alone, metric, "")
+
+    @property
+    def results(self) -> dict[str, LoggedEvaluation]:
+        """Those that have a key, by name. Up to 0.9, only the archive's plan had that of the command `evaluate`."""
+        plan = self.runs.plan or EMPTY_PLAN
+        entries = (entry for entry in plan["trials"] if entry["trial_id"] == self.row["trial_id"])
+        former = LoggedEvaluation(result=next((entry.get("evaluate", "") for entry in entries), ""))
+        logged = {HEADLINE: former, **read_logged_evaluations(self.runs)[self.row["run_id"]]}
+        return {name: entry for name, entry in logged.items() if entry.key}
 
 
 def find_archived_trials(archives: Sequence[str], trials: Sequence[PlannedTrial]) -> dict[str, ArchivedTrial]:

@@ -16,7 +16,12 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
 from minrl.analysis.runs.archive import read_extra_table
-from minrl.analysis.runs.evaluations import find_stored_folder, list_evaluation_folders, read_logged_evaluations
+from minrl.analysis.runs.evaluations import (
+    HEADLINE,
+    find_stored_folder,
+    list_evaluation_folders,
+    read_logged_evaluations,
+)
 from minrl.analysis.runs.frames import SYSTEM_TEXT
 from minrl.analysis.runs.samples import AVERAGED_FOLDER, FINAL_FOLDER, RESPONSE_FOLDERS, SOLVED_FOLDER
 from minrl.core import keys
@@ -30,7 +35,7 @@ from minrl.records.directory import (
 )
 from minrl.records.environment import TrialEnvironment
 from minrl.records.origin import write_origin
-from minrl.records.reevaluation import FINGERPRINT_KEY, write_final_metrics
+from minrl.records.reevaluation import write_final_metrics
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.storage.archived_trials import ArchivedTrial
 from minrl.sweeps.storage.trial_reuse import STAGING_PREFIX
@@ -84,11 +89,15 @@ def _write_trial_record(
     metrics = archived.runs.metrics
     metric_rows = metrics[metrics["run_id"] == archived.row["run_id"]]
     names = metric_rows["key"].astype(str)
+    main = archived.results.get(HEADLINE)
     is_named = names.str.startswith(f"{keys.EVALUATIONS}/")
-    is_planned = names.str.startswith(keys.PLANNED_SECTIONS) & bool(by_step[FINAL_FOLDER])
+    is_planned = names.str.startswith(keys.PLANNED_SECTIONS) & (main is not None or bool(by_step[FINAL_FOLDER]))
     lines = _build_metric_lines(metric_rows[~(is_named | is_planned)])
     record.replace_metrics(_fill_step_gaps(lines))
     for line in _build_metric_lines(metric_rows[is_planned]):
+        if main is not None:
+            write_final_metrics(record, line, {"name": HEADLINE, "key": main.key})
+            continue
         last_k = by_step[FINAL_FOLDER][line.step]["responses"][0].as_py()
         k = (by_step[AVERAGED_FOLDER] or by_step[FINAL_FOLDER])[line.step]["responses"][0].as_py()
         size = EvaluationSize(k, trial.config.evaluation.final_problems, last_weights_k=last_k if last_k < k else None)
@@ -96,7 +105,7 @@ def _write_trial_record(
     for name, logged in read_logged_evaluations(archived.runs)[archived.row["run_id"]].items():
         prefix = f"{keys.EVALUATIONS}/{name}/"
         named_rows = metric_rows.assign(key=names.str.removeprefix(prefix))[names.str.startswith(prefix)]
-        settings = {"overrides": list(logged.settings), FINGERPRINT_KEY: logged.fingerprint}
+        settings = {"overrides": list(logged.settings), "fingerprint": logged.fingerprint, "key": logged.key}
         for line in _build_metric_lines(named_rows):
             write_final_metrics(record.evaluation_record(name), line, settings)
     write_checksums(record.path, record.permanent_files())

@@ -14,12 +14,12 @@ from typing import ClassVar
 
 from minrl.config import TrialConfig
 from minrl.records.copy_rules import find_secret_files
-from minrl.records.directory import AVERAGED_POLICY_DIR, TrialRecord
-from minrl.records.reevaluation import read_average_power
+from minrl.records.directory import TrialRecord
 from minrl.records.repair import find_record_damage
 from minrl.sweeps.planning.ledger import require_sweep
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.trial import TrialStorage
+from minrl.sweeps.trainers.registry import get_trial_trainer
 
 
 @dataclass(frozen=True)
@@ -88,8 +88,9 @@ class Storage:
         return is_damaged or self._has_weights(record)  # it is repaired first, and its job reports missing weights
 
     def _has_weights(self, record: TrialRecord) -> bool:
-        folders = ["policy"] if read_average_power(record) is None else ["policy", AVERAGED_POLICY_DIR]
-        return all((record.path / folder).is_dir() for folder in folders)
+        folders = get_trial_trainer(record.config()).list_model_folders(record)
+        is_restored = "restored_from" in record.environment()
+        return not is_restored and all((record.path / folder).is_dir() for folder in folders)
 
 
 SHARED_DISK = Storage()

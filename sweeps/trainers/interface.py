@@ -16,13 +16,14 @@ from minrl.config import ResourcesConfig, TrialConfig
 from minrl.config.run_names import RunDescription
 from minrl.config.trunks import NO_FORKS, ForkPlan
 from minrl.core.code_copy import CodeCopy
-from minrl.records.directory import TrialIdentity, TrialStatus
+from minrl.records.directory import TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.evaluation import NamedEvaluation
 from minrl.records.tracking.store import MlflowTarget
 from minrl.sweeps.grid.keys import SweepKey
 from minrl.sweeps.grid.sweep_grid import Scalar, SweepGrid
 from minrl.sweeps.trainers.inputs import TrialInputs
 from minrl.sweeps.trainers.needs import Needs
-from minrl.trainer.evaluation.named import NamedEvaluation
+from minrl.trainer.evaluation.planned import PlannedEvaluation
 from minrl.trainer.recording.recipes import Recipe
 
 if TYPE_CHECKING:  # it brings torch
@@ -148,6 +149,16 @@ class Trainer(ABC):
     def build_recipes(self, cell: GridCell) -> dict[int, Recipe]:
         """For each seed, all that decides the results of a trial that starts now."""
 
+    @abstractmethod
+    def plan_evaluations(
+        self, trial: Recipe, variant: str, named: Sequence[NamedEvaluation]
+    ) -> list[PlannedEvaluation]:
+        """All that `evaluate` is to do after the trial's training. named: those of the sweep."""
+
+    @abstractmethod
+    def list_model_folders(self, record: TrialRecord) -> Sequence[str]:
+        """The folders of a finished trial without which it cannot be evaluated."""
+
     # --- it describes a trial -----------------------------------------------------------------------------------------
 
     @abstractmethod
@@ -175,5 +186,5 @@ class Trainer(ABC):
         """Trains the trial from where it was interrupted, and writes its folder (`records.directory`)."""
 
     @abstractmethod
-    def evaluate(self, attempt: Attempt, evaluations: Sequence[NamedEvaluation]) -> Progress:
-        """Adds these evaluations to a trial that has finished training."""
+    def evaluate(self, attempt: Attempt, evaluation: PlannedEvaluation) -> Progress:
+        """Stores a result for a finished trial that the caller has locked (`records.reevaluation`)."""

@@ -8,8 +8,6 @@ from enum import Enum
 from pathlib import Path
 from typing import Any, Literal, TypeAliasType, Union, get_args, get_origin, get_type_hints, is_typeddict
 
-from minrl.records.runners import ProgressTiming, TrialLease
-
 from minrl.core.files import CHECKSUM_KEY
 from minrl.records.archive import MANIFEST_FILE, ArchiveManifest
 from minrl.records.directory import TrialIdentity, TrialStatus
@@ -17,6 +15,7 @@ from minrl.records.environment import TrialEnvironment
 from minrl.records.origin import Origin
 from minrl.records.place import TrialPlace
 from minrl.records.plan import Plan
+from minrl.records.runners import ProgressTiming, TrialLease
 from minrl.records.search import SearchRecord
 from minrl.records.source import TrialSource
 from minrl.records.submissions import SubmissionRecord

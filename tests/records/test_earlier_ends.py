@@ -10,8 +10,8 @@ import pytest
 from minrl.config import TrialConfig
 from minrl.config.compose import compose
 from minrl.records.checksums import CHECKSUMS_FILE, find_checksum_mismatches, write_checksums
-from minrl.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
-from minrl.records.earlier_ends import ENDS_DIR, find_earlier_end
+from minrl.records.directory import ENDS_DIR, LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.earlier_ends import find_earlier_end
 from minrl.records.reevaluation import read_final_metrics, write_final_metrics
 from minrl.records.repair import find_record_damage, repair_trial_record
 from minrl.records.result_versions import RESULTS_VERSION

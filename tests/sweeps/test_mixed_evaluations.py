@@ -22,7 +22,6 @@ from minrl.core.files import write_checksummed_json
 from minrl.core.rollout import Group, Problem, Rollout, Verdict
 from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.records.plan import PLAN_FILE
-from minrl.records.reevaluation import clear_named_evaluation
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.progress.imported import build_archive_trial_rows
 from minrl.sweeps.progress.sweep_result import describe_sweep
@@ -33,7 +32,7 @@ from minrl.trainer.evaluation.size import EvaluationSize
 
 SEEDS, STEPS, PROBLEMS = (0, 1, 2), 4, 10
 PLANNED = EvaluationSize(4)
-COLD = EvaluationSize(4, overrides=("evaluation.temperature=0.3",))
+COLD = EvaluationSize(4, request={"overrides": ("evaluation.temperature=0.3",)})
 
 
 class Sweep:
@@ -63,8 +62,8 @@ class Sweep:
             identity = record.identity()
             count = solved + (identity.seed + ord(identity.variant)) % 3
             groups = [make_group(index, size.k, index < count) for index in range(size.problems or PROBLEMS)]
-            folder = record if name is None else clear_named_evaluation(record, name)
-            stored = size if name is None else replace(size, fingerprint=size.fingerprint or "same")
+            folder = record if name is None else record.evaluation_record(name)
+            stored = size if name is None else replace(size, request={"fingerprint": "same", **size.request})
             save_final_evaluation(folder, STEPS, groups, stored, 1.0, left_out=left_out)
 
     def open(self):
@@ -110,7 +109,7 @@ def test_the_planned_evaluation_stays_the_headline(sweep, size, pattern):
 def test_a_named_evaluation_is_a_column_and_a_metric(sweep):
     sweep.evaluate("*", COLD, left_out=2)
     [column] = list_evaluation_columns(sweep.open()[0])
-    assert (column.label, column.settings, "2 questions" in column.note) == ("cold", COLD.overrides, True)
+    assert (column.label, column.settings, "2 questions" in column.note) == ("cold", COLD.request["overrides"], True)
     for name in ("cold", "cold:pass@k", "cold:pass@2", "cold/held", column.endpoint):
         named = sweep.compare(endpoint=name)
         assert (min(named.by_run.values()), named.is_tested) == (0.7, True)
@@ -175,7 +174,7 @@ def test_the_results_on_each_problem_stay_with_their_scores(sweep):
 )
 def test_one_name_with_other_settings_gets_no_verdict(sweep, override, is_same):
     sweep.evaluate("*", PLANNED)
-    sweep.evaluate("a", EvaluationSize(4, overrides=(override,)))
+    sweep.evaluate("a", EvaluationSize(4, request={"overrides": [override]}))
     assert fails_same_measure(sweep.compare(endpoint="cold")) != is_same
     assert sweep.compare(endpoint="cold", accept=True).is_tested
     assert sweep.compare().is_tested
@@ -183,9 +182,8 @@ def test_one_name_with_other_settings_gets_no_verdict(sweep, override, is_same):
 
 def test_seeds_of_one_variant_must_have_the_same_questions(sweep):
     sweep.evaluate("*", COLD)
-    sweep.evaluate("?0", replace(COLD, fingerprint="other data"))
+    sweep.evaluate("?0", replace(COLD, request={**COLD.request, "fingerprint": "other data"}))
     assert fails_same_measure(sweep.compare(endpoint="cold"))
-    assert list(sweep.folder.glob("a0/abandoned/*/evaluations/cold/evaluation.json"))
 
 
 @pytest.mark.parametrize(("size", "cause"), [(EvaluationSize(8), "4 or 8"), (EvaluationSize(4, 9), "problems")])

@@ -11,7 +11,7 @@ from minrl.core.files import write_json
 from minrl.records.directory import LifecycleState, TrialRecord
 from minrl.records.plan import read_plan
 from minrl.records.reevaluation import read_final_metrics
-from minrl.records.tracking.store import connect_to_mlflow, search_runs_by_tags
+from minrl.records.tracking.store import connect_to_mlflow, drop_superseded_runs, search_runs_by_tags
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.trainer.recording.input_hashes import input_hashes_entry
 from tests.small_model import write_model
@@ -92,7 +92,8 @@ def test_an_added_evaluation_fails_resumes_and_reaches_later_seeds(run, write_sp
     for seeds, names in (([0, 1, 2], {"k-8": []}), ([0, 1, 2, 3], {"k-8": []}), ([0, 1, 2, 3], None)):
         run("sweep", write_spec(variants=GRPO, seeds=seeds, evaluations=names), "--offline")
     has_it = ["evaluations/k-8/final/all/problems" in row.metrics for row in read_ledger(trained_here / "small")]
-    assert has_it == [True, True, False, False]
+    assert has_it == [False] * 4
+    assert len(list(trained_here.glob("small/*/evaluations/k-8/evaluation.json"))) == 2
 
 
 @pytest.mark.long
@@ -106,16 +107,23 @@ def test_an_evaluation_is_edited_removed_and_restored(run, write_spec, second_lo
         return run("sweep", write_spec(**settings | changed))
 
     def read_warm_scores():
-        return read_scores(TrialRecord(read_ledger(trained_here / "small")[0].path).evaluation_record("warm"))
+        """Those that the folder and MLflow show, which must be the same."""
+        client = connect_to_mlflow(f"sqlite:///{trained_here / 'mlflow.db'}")
+        [logged] = drop_superseded_runs(search_runs_by_tags(client, None, {keys.TAG_KIND: "trial"}))
+        local, sent = (
+            {key: value for key, value in metrics.items() if key.startswith("evaluations/")}
+            for metrics in (read_ledger(trained_here / "small")[0].metrics, logged.data.metrics)
+        )
+        assert local == pytest.approx(sent)
+        return local
 
     submit(0.6)
     trained, first = read_trained_files(trained_here), read_warm_scores()
     assert "evaluate: 1 trial" in submit(5)
     assert read_warm_scores() != first
-    assert "evaluate: 1 trial" in submit(0.6)
-    assert "0 to run" in submit(None)
-    assert "0 to run" in submit(0.6)
-    assert read_warm_scores() == first
+    for temperature in (0.6, None, "0.60"):
+        assert "to evaluate" not in submit(temperature)
+        assert read_warm_scores() == (first if temperature else {})
     submit(0.6, variants=variants, seeds=[0, 1])
     assert trained.items() <= read_trained_files(trained_here).items()
 

@@ -54,7 +54,7 @@ def save_final_evaluation(
     left_out: int = 0,
     responses: Sequence[ResponseRow] = (),
 ) -> MetricLine:
-    """Stores the evaluation of the policy after `step`, replaces an earlier one, and returns its metrics.
+    """Stores the evaluation of the policy after `step` in the folder `record`, and returns its metrics.
 
     base: the metrics of the base model in the same evaluation. greedy: those of the greedy responses.
     by_set: `evaluation.mean_of_sets`. left_out: the number of problems that do not count. responses: those to save.

@@ -1,7 +1,7 @@
-"""A named evaluation: settings with which a trial's saved models are evaluated, besides its planned evaluation."""
+"""What the settings of a named evaluation mean for a trial."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import replace
 from typing import Any
 
 from minrl.config import TaskConfig, TrialConfig
@@ -9,15 +9,12 @@ from minrl.config.compose import apply_overrides, flatten_override, override_key
 from minrl.config.measurement import SAMPLING_PARAMETERS
 from minrl.config.schema import REWARD_SETTINGS
 from minrl.core.errors import ConfigError
-from minrl.core.file_hashes import hash_json
-from minrl.core.masking import MASK, find_secrets, mask_certain_secrets, mask_secrets
 from minrl.records.evaluation import CHECKER_PARAMS, Evaluation
 from minrl.trainer.custom_code.approved_hashes import list_task_code_names
 from minrl.trainer.custom_code.task_loading import modules_named_in_task_params
 from minrl.trainer.evaluation.settings import (
     is_dataset_task,
     keep_only_heldout_sets,
-    list_modules_in_overrides,
 )
 
 HELDOUT_SETS = "task.params.eval"
@@ -41,61 +38,6 @@ FINAL_SETTINGS = frozenset(
 )
 
 
-@dataclass(frozen=True)
-class NamedEvaluation:
-    """settings: the overrides of a trial's settings.
-
-    inputs: the hashes of the data and the code that only these name, by label.
-    left_out: the ids of the problems that do not count, because a trial of the sweep trains on their questions.
-    is_added: a command has added it, so it stays although the sweep file does not have it.
-    masked_fingerprint: only for settings with a secret. See `keep_secrets_out`.
-    """
-
-    name: str
-    settings: tuple[str, ...]
-    inputs: Mapping[str, str] = field(default_factory=dict)
-    left_out: tuple[str, ...] = ()
-    is_added: bool = False
-    masked_fingerprint: str = ""
-
-    @property
-    def fingerprint(self) -> str:
-        """A stored result counts only if it has the same."""
-        return self.masked_fingerprint or self._hash_with(self.settings)
-
-    def keep_secrets_out(self, earlier: NamedEvaluation | None) -> NamedEvaluation:
-        """The evaluation with a fingerprint that reveals no secret, and that a new API key does not change.
-
-        earlier: the one that was last planned under this name. If it is the same, its fingerprint stays.
-        """
-        if not find_secrets(self.settings):
-            return replace(self, masked_fingerprint="")
-        if earlier is not None and earlier._hash_real_values() == self._hash_real_values():
-            return replace(self, masked_fingerprint=earlier.fingerprint)
-        return replace(self, masked_fingerprint=f"{MASK}-{self._hash_with(mask_secrets(self.settings))}")
-
-    def _hash_real_values(self) -> str:
-        return self._hash_with(mask_certain_secrets(self.settings))
-
-    def _hash_with(self, settings: Sequence[str]) -> str:
-        return hash_json([settings, sorted(self.inputs.values()), self.left_out])
-
-    @property
-    def names_code(self) -> bool:
-        """If it does, it means the user's present files. Otherwise it runs the trial's submitted code."""
-        return bool(list_modules_in_overrides(self.settings))
-
-    def to_dict(self) -> dict[str, Any]:
-        content = asdict(self)
-        if not self.masked_fingerprint:
-            del content["masked_fingerprint"]
-        return content
-
-    @classmethod
-    def from_dict(cls, content: Mapping[str, Any]) -> NamedEvaluation:
-        return cls(**{**content, "settings": tuple(content["settings"]), "left_out": tuple(content["left_out"])})
-
-
 def list_size_settings(k: int, problems: int | None) -> tuple[str, ...]:
     """The settings for k responses of all weights to this many problems; None for all."""
     count = "null" if problems is None else problems
@@ -117,9 +59,14 @@ def resolve_evaluation(trial: TrialConfig, settings: Sequence[str]) -> Evaluatio
     the trial's, and a named grader replaces all of its grading. At temperature 0, one response is enough.
     """
     settings = unify_setting_names(settings)
-    overrides = [*list_implied_overrides(trial, settings), *settings]
+    return override_evaluation(reset_grader(trial, settings), settings)
+
+
+def override_evaluation(trial: TrialConfig, settings: Sequence[str]) -> Evaluation:
+    """`resolve_evaluation` for settings that are meant as they are written."""
     without_stop_rules = replace(trial.trainer, stop_at={}, stop_below={})  # they may name metrics of other sets
-    config = apply_overrides(replace(reset_grader(trial, settings), trainer=without_stop_rules), overrides)
+    overrides = [*_list_implied_overrides(trial, settings), *settings]
+    config = apply_overrides(replace(trial, trainer=without_stop_rules), overrides)
     if config.evaluation.final_k is None:
         raise ConfigError("evaluation.final_k=null would sample no response: give 1 or more")
     if is_dataset_task(config.task):
@@ -155,7 +102,7 @@ def _read_values(settings: Sequence[str]) -> dict[str, Any]:
     return {key: value for item in settings for key, value in flatten_override(item).items()}
 
 
-def list_implied_overrides(trial: TrialConfig, settings: Sequence[str]) -> list[str]:
+def _list_implied_overrides(trial: TrialConfig, settings: Sequence[str]) -> list[str]:
     """The overrides that come before `settings`.
 
     If the trial's task reads no files of held-out sets, the task `math` does. A trial without a final evaluation gets

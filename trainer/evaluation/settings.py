@@ -13,6 +13,7 @@ from minrl.config.validate import find_sampling_errors, validate_config
 from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path
 from minrl.records.directory import TrialRecord
+from minrl.records.evaluation import CODE_SETTINGS
 from minrl.trainer.custom_code.loading import split_function_names
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.custom_code.task_loading import data_paths, task_module_name
@@ -20,7 +21,6 @@ from minrl.trainer.custom_code.task_loading import data_paths, task_module_name
 DEFAULT_RESPONSE_LIMIT = 4096  # default limit in tokens; a model with 131,072 positions could write for hours
 MATH_TASK_MODULE = "trainer.tasks.math"  # the module of the task that reads prepared sets
 PHRASING_PARAMS = ("instruction", "system", "chat", "take")  # of tasks; they only phrase a question differently
-_CODE_SETTINGS = ("task.name", "task.reward", "task.correct_by", "task.tools", "task.environment")
 
 
 def build_evaluation_config(
@@ -87,7 +87,7 @@ def check_recorded_code_allowed(task: TaskConfig, overrides: Sequence[str], allo
 
 def list_modules_in_overrides(overrides: Sequence[str]) -> list[str]:
     """The modules of the task and of the reward functions that `overrides` name."""
-    values = [override.partition("=")[2] for override in overrides if override_key(override) in _CODE_SETTINGS]
+    values = [override.partition("=")[2] for override in overrides if override_key(override) in CODE_SETTINGS]
     return [name.partition(":")[0] for value in values for name in split_function_names(value) if ":" in name]
 
 

@@ -1,31 +1,29 @@
 """How large an evaluation is."""
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 
 from minrl.config import TrialConfig
 from minrl.config.evaluation import list_final_response_counts
-from minrl.records.reevaluation import FINGERPRINT_KEY
 
 
 @dataclass(frozen=True)
 class EvaluationSize:
-    """The size of an evaluation: k responses to each held-out problem, and settings that differ from the trial's.
+    """The size of an evaluation: k responses to each held-out problem.
 
     `problems` limits the number of problems (None: all). `last_weights_k` is set if the last weights get fewer
-    responses than the averaged ones. `fingerprint` is that of a named evaluation.
+    responses than the averaged ones. `request` describes a named evaluation (`PlannedEvaluation.describe_request`).
     """
 
     k: int
     problems: int | None = None
-    overrides: tuple[str, ...] = ()
     last_weights_k: int | None = None
-    fingerprint: str | None = None
+    request: Mapping[str, object] = field(default_factory=dict)
 
     def to_dict(self) -> dict[str, object]:
         """The size as a trial's record keeps it."""
         fewer = {} if self.last_weights_k is None else {"last_weights_k": self.last_weights_k}
-        named = {} if self.fingerprint is None else {FINGERPRINT_KEY: self.fingerprint}
-        return {"k": self.k, "problems": self.problems, "overrides": list(self.overrides), **fewer, **named}
+        return {"k": self.k, "problems": self.problems, "overrides": [], **fewer, **self.request}
 
 
 def final_evaluation_size(config: TrialConfig) -> EvaluationSize | None:

@@ -1,13 +1,7 @@
-"""Adds named evaluations to a finished trial, from its saved policies and its base model. Nothing is trained.
-
-The trial's own status stays as it is. `TrialRecord.job_record` has that of this work.
-"""
+"""Adds an evaluation to a finished trial, from its saved policies and its base model. Nothing is trained."""
 
 import logging
-import os
-import socket
-import time
-from collections.abc import Generator, Sequence
+from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
@@ -22,12 +16,9 @@ from minrl.core.errors import ConfigError
 from minrl.core.rollout import Problem
 from minrl.records.directory import (
     AVERAGED_POLICY_DIR,
-    LifecycleState,
     TrialRecord,
-    TrialStatus,
 )
-from minrl.records.owner import lock_trial_dir, run_heartbeat
-from minrl.records.reevaluation import clear_named_evaluation, read_average_power
+from minrl.records.reevaluation import choose_result_folder, read_average_power
 from minrl.trainer.custom_code.frozen_code import freeze_custom_code
 from minrl.trainer.custom_code.isolation import reset_custom_modules, seed_global_rngs
 from minrl.trainer.custom_code.task_loading import open_task
@@ -35,8 +26,8 @@ from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.data.check import check_columns
 from minrl.trainer.evaluation.base_model import BASE_MODEL_SEED, BaseModelEvaluation
 from minrl.trainer.evaluation.evaluated_model import EvaluatedModel, require_saved_policy
-from minrl.trainer.evaluation.named import NamedEvaluation, resolve_evaluation
 from minrl.trainer.evaluation.of_trial import TrialModels, Weights, evaluate_trial_models, select_problems
+from minrl.trainer.evaluation.planned import PlannedEvaluation
 from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
 from minrl.trainer.evaluation.rules import ModelRules, has_episode_rules
 from minrl.trainer.evaluation.sampling import LoadedModel, load_saved_model
@@ -52,58 +43,28 @@ from minrl.trainer.trial.base_models.ensure import ensure_base_model
 log = logging.getLogger(__name__)
 
 
-def run_named_evaluations(
-    path: Path, evaluations: Sequence[NamedEvaluation], bases_dir: Path
-) -> Generator[TrialStatus]:
-    """Locks the trial in `path`, and yields its status after each evaluation. An error is recorded, and raised.
-
-    Their code runs without a further check. A killed process loses only the evaluation that it has not finished.
-    """
-    record = TrialRecord(path)
-    trained, job = record.status(), record.job_record()
-    assert trained is not None
-
-    def write_state(state: LifecycleState, reason: str | None = None) -> None:
-        now = time.time()
-        job.write_status(
-            TrialStatus(state, trained.step, trained.steps, now, now, os.getpid(), socket.gethostname(), reason)
-        )
-
-    with lock_trial_dir(path), run_heartbeat(path) as set_phase:
-        write_state(LifecycleState.running)
-        end, reason = LifecycleState.interrupted, None
-        try:
-            for evaluation in evaluations:
-                set_phase(f"evaluating {evaluation.name}")
-                evaluate_trial(record, evaluation, trained.step, bases_dir)
-                yield trained
-        except Exception as error:
-            message = f"evaluation {evaluation.name}: {type(error).__name__}: {error}".splitlines()[0]
-            end, reason = LifecycleState.failed, record.mask_message(message)
-            raise
-        finally:
-            write_state(end, reason)
-
-
-def evaluate_trial(record: TrialRecord, named: NamedEvaluation, step: int, bases_dir: Path) -> None:
-    """Evaluates the policies that the trial has saved after `step`, as `trainer.trial.finish` would have done."""
-    evaluation = resolve_evaluation(record.config(), named.settings)
-    evaluation = replace(evaluation, problems=replace(evaluation.problems, left_out=named.left_out))
+def evaluate_trial(record: TrialRecord, planned: PlannedEvaluation, bases_dir: Path) -> None:
+    """Evaluates the policies that the trial has saved at its end. The evaluation's code runs without a check."""
+    evaluation, status = planned.value, record.status()
+    assert evaluation is not None
+    assert status is not None
     config = replace_unusable_vllm(evaluation.apply_to(record.config()), evaluation.execution)
     require_vllm_and_compilers(replace(config, engine=EngineConfig()))  # it samples without the engine
     size = final_evaluation_size(config)
     assert size is not None
-    size = replace(size, overrides=named.settings, fingerprint=named.fingerprint)
     torch.set_num_threads(config.engine.threads)
     reset_custom_modules(config)
     with freeze_custom_code(config):  # an evaluation that names code has no submitted copy of it
-        check_inputs_unchanged(config, named.inputs)
+        check_inputs_unchanged(config, planned.inputs)
         with open_task(config.task) as task, closing(PolicySamplerCache()) as samplers:
             check_reward_functions(task, config.task)
             problems = select_problems(evaluation, task)
             _warn_about_task(record, config, task)
-            models = _open_saved_models(record, config, task, problems, step, bases_dir, samplers)
-            evaluate_trial_models(evaluation, models, problems, clear_named_evaluation(record, named.name), size)
+            models = _open_saved_models(record, config, task, problems, status.step, bases_dir, samplers)
+            folder = choose_result_folder(record, planned.name, planned.key)
+            evaluate_trial_models(
+                evaluation, models, problems, folder, replace(size, request=planned.describe_request())
+            )
 
 
 def _warn_about_task(record: TrialRecord, config: TrialConfig, task: Task) -> None:

@@ -26,6 +26,7 @@ from minrl.records.directory import (
     TrialRecord,
 )
 from minrl.records.plan import PLAN_FILE, Plan, find_plan_file, list_sweep_folders
+from minrl.records.planned_results import read_planned_results
 from minrl.records.repair import find_record_damage
 from minrl.records.search import read_needed_plan
 from minrl.records.tracking.contents import (
@@ -33,6 +34,7 @@ from minrl.records.tracking.contents import (
     build_run_tags,
     final_state_tags,
     format_mlflow_param,
+    read_evaluated_settings,
     read_evaluation_tags,
     read_final_status,
     read_mirror_file,
@@ -148,7 +150,7 @@ def _read_stored_run(record: TrialRecord) -> StoredRun | None:
     identity = replace(record.identity(), sweep=record.path.parent.name)  # the folder may have been renamed
     environment = record.environment()
     mark = read_mirror_file(record.path)
-    settings = _read_settings(record)
+    settings = _read_settings(record) | read_evaluated_settings(record)
     tags = build_run_tags(settings, environment, identity) | read_evaluation_tags(record)
     tags |= {keys.TAG_STATE: str(LifecycleState.running)} if end is None else final_state_tags(end.state, end.reason)
     fallback_id = hashlib.sha256(f"{identity.sweep}/{identity.trial_id}".encode()).hexdigest()[:32]
@@ -164,7 +166,7 @@ def _compute_metrics_stamp(folder: Path) -> str:
     evaluated = (folder, *(record.path for record in TrialRecord(folder).list_evaluation_records().values()))
     files = (folder / _METRICS_FILE, *(path / reevaluation.FINAL_EVAL_FILE for path in evaluated))
     stats = (file.stat() for file in files if file.exists())
-    return " ".join(f"{stat.st_size}:{stat.st_mtime_ns}" for stat in stats)
+    return " ".join([*(f"{stat.st_size}:{stat.st_mtime_ns}" for stat in stats), repr(read_planned_results(folder))])
 
 
 def _read_settings(record: TrialRecord) -> dict[str, Any]:

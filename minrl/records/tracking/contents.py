@@ -39,11 +39,13 @@ from minrl.records.directory import (
 )
 from minrl.records.environment import TrialEnvironment
 from minrl.records.owner import resolve_state
+from minrl.records.planned_results import HEADLINE, NO_FOLDER
 from minrl.records.reevaluation import (
-    FINGERPRINT_KEY,
+    FINAL_EVAL_FILE,
+    StoredResult,
     read_all_metric_lines,
-    read_named_eval_settings,
     read_replacing_eval_settings,
+    select_results,
 )
 from minrl.records.source import read_trial_source
 from minrl.records.tracking.annotations import build_source_tags
@@ -162,10 +164,10 @@ def read_groups_table(record: TrialRecord) -> dict[str, list[Any]] | None:
 def read_benchmarks_table(record: TrialRecord) -> dict[str, list[Any]] | None:
     """Like `read_samples_table`, for the responses of all evaluations after training."""
     rows: list[list[Any]] = []
-    for name, evaluation in {keys.PLANNED_EVALUATION: record, **record.list_evaluation_records()}.items():
-        folder = evaluation.path / keys.RESPONSES_FOLDER
+    for name, result in select_results(record).items():
+        folder = record.path / result.prefix / keys.RESPONSES_FOLDER
         table = _read_table(folder, list_saved_steps(folder, ".parquet")[:1], _RESPONSE_COLUMNS)
-        rows += [[name, *row] for row in table["data"]] if table else []
+        rows += [[name or keys.PLANNED_EVALUATION, *row] for row in table["data"]] if table else []
     return {"columns": ["evaluation", *_RESPONSE_COLUMNS], "data": rows} if rows else None
 
 
@@ -182,7 +184,13 @@ def _read_table(folder: Path, steps: list[int], columns: list[str]) -> dict[str,
 
 def read_run_settings(record: TrialRecord) -> dict[str, Any]:
     """The flattened configuration, and hashes that tell models of the same name apart."""
-    return build_run_settings(flatten_config(record.config()), record.environment())
+    return build_run_settings(flatten_config(record.config()) | read_evaluated_settings(record), record.environment())
+
+
+def read_evaluated_settings(record: TrialRecord) -> dict[str, Any]:
+    """The settings that belong to the trial's main result, and replace those of config.yaml."""
+    result = select_results(record).get(HEADLINE)
+    return {} if result is None else dict(result.asked.get("settings", {}))
 
 
 def build_run_settings(settings: Mapping[str, Any], environment: TrialEnvironment) -> dict[str, Any]:
@@ -234,12 +242,25 @@ def read_run_tags(record: TrialRecord, parent_run_id: str | None) -> dict[str, s
 
 def read_evaluation_tags(record: TrialRecord) -> dict[str, str]:
     """The tags that describe the trial's further evaluations. Raises `DamagedError`."""
-    named = {
-        name: {"settings": asked["overrides"], "fingerprint": mask_digest(asked[FINGERPRINT_KEY], asked["overrides"])}
-        for name, asked in read_named_eval_settings(record).items()
+    results = select_results(record)
+    named = {name: _describe_result(name, result, record) for name, result in results.items() if result.key is not None}
+    labels = [*record.list_evaluation_records(), *([HEADLINE] if (record.path / FINAL_EVAL_FILE).exists() else [])]
+    named |= {
+        label: {"settings": [], "fingerprint": "", "folder": NO_FOLDER} for label in labels if label not in results
     }
     tags = {keys.TAG_EVALUATIONS: named, keys.TAG_REEVALUATION: read_replacing_eval_settings(record)}
     return {tag: json.dumps(mask_secrets(content, keys.EVALUATIONS)) for tag, content in tags.items() if content}
+
+
+def _describe_result(name: str, result: StoredResult, record: TrialRecord) -> dict[str, Any]:
+    """The fields of `analysis.runs.evaluations.LoggedEvaluation`, without those that have their default."""
+    settings, fingerprint = result.asked.get("overrides", []), result.asked.get("fingerprint", "")
+    described = {"settings": settings, "fingerprint": fingerprint and mask_digest(fingerprint, settings)}
+    if result.key != fingerprint:
+        described["result"] = mask_digest(str(result.key), settings if name else record.read_config_dict())
+    if result.prefix != keys.evaluation_key(name, ""):
+        described["folder"] = result.prefix
+    return described
 
 
 def build_run_tags(

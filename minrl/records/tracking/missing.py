@@ -9,11 +9,13 @@ MLflow is imported when a store is read, because it takes seconds.
 
 from __future__ import annotations
 
+import json
 import math
 import sqlite3
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import nullcontext
 from dataclasses import dataclass, field
+from itertools import starmap
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -21,6 +23,7 @@ from minrl.core import keys
 from minrl.core.addresses import parse_sqlite_path, redact_credentials
 from minrl.records.directory import TrialRecord
 from minrl.records.masked_copies import read_masked_file
+from minrl.records.planned_results import HEADLINE, read_planned_results
 from minrl.records.reevaluation import read_all_metric_lines
 from minrl.records.repair import find_record_damage
 from minrl.records.tracking.contents import (
@@ -164,6 +167,7 @@ def _compare_with_store(
     num_missing, has_conflict = (
         _compare_all_values(client, run, local, database) if client is not None else _compare_newest_values(run, local)
     )
+    has_conflict = has_conflict or _shows_unplanned_result(run, record, local)
     files = _unsynced_files(client, run, record, parse_sqlite_path(tracking.uri)) if client is not None else ()
     settings = tuple(_unsynced_settings(run, record, end, parent))
     duplicates = len(live_runs) - 1
@@ -171,6 +175,23 @@ def _compare_with_store(
         _is_newer_setting(name, run, record) for name in settings
     )
     return UnsyncedData(record, end, num_missing, files, settings, duplicates, has_conflict, only_newer, run)
+
+
+def _shows_unplanned_result(run: Run, record: TrialRecord, local: Iterable[MetricValueId]) -> bool:
+    """Whether the run has a result whose evaluation the plan has since dropped, renamed or changed."""
+    logged = {key for key, _, _ in local}
+    if all(key in logged for key in run.data.metrics if key.startswith(keys.AFTER_TRAINING)):
+        return False
+    planned = read_planned_results(record.path)
+    try:
+        tagged = json.loads(run.data.tags.get(keys.TAG_EVALUATIONS, "{}"))
+        shown = {name: str(entry.get("result") or entry["fingerprint"]) for name, entry in tagged.items()}
+    except ValueError, KeyError, AttributeError:  # someone has edited the tag
+        return True
+    shown = {name: key for name, key in shown.items() if key}
+    if HEADLINE in planned.keys:
+        shown.setdefault(HEADLINE, "")  # earlier releases did not tag it
+    return not all(starmap(planned.shows, shown.items()))
 
 
 def _unsynced_settings(run: Run, record: TrialRecord, end: RunEnd, parent: str | None) -> Iterator[str]:

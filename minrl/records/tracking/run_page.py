@@ -18,8 +18,8 @@ from minrl.core import keys
 from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import DamagedError
 from minrl.core.masking import mask_secrets
-from minrl.records.directory import GROUPS_DIR, LifecycleState, MetricLine, TrialRecord
-from minrl.records.earlier_ends import ENDS_DIR, list_earlier_end_steps
+from minrl.records.directory import ENDS_DIR, GROUPS_DIR, LifecycleState, MetricLine, TrialRecord
+from minrl.records.earlier_ends import list_earlier_end_steps
 from minrl.records.log import LOG_FILE
 from minrl.records.masked_copies import mask_file_content, read_masked_file
 from minrl.records.source import CODE_DIR, TrialSource, list_private_files, read_trial_source

@@ -7,9 +7,10 @@ from typing import NamedTuple
 from minrl.config import TrialConfig
 from minrl.config.base_evaluation import base_evaluation_settings
 from minrl.config.evaluation import count_final_responses, count_greedy_responses
+from minrl.records.evaluation import NamedEvaluation
 from minrl.sweeps.planning.evaluations import use_evaluation_code
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.evaluation.named import NamedEvaluation, apply_evaluation_settings
+from minrl.trainer.evaluation.named import apply_evaluation_settings
 from minrl.trainer.trial.forecast.compute_time import count_eval_problems, estimate_step_work
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.shapes import read_decoder_shape

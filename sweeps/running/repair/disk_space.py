@@ -11,8 +11,8 @@ from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.file_sizes import iter_file_names, measure_size
 from minrl.records.abandoned import ABANDONED_DIR
-from minrl.records.directory import OUTPUT_DIR
-from minrl.records.earlier_ends import ENDS_DIR, MODEL_DIRS
+from minrl.records.directory import ENDS_DIR, OUTPUT_DIR
+from minrl.records.earlier_ends import MODEL_DIRS
 from minrl.records.temporary_files import remove_folder
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, read_ledger, require_sweep
 from minrl.sweeps.running.locks import lock_sweep

@@ -7,13 +7,15 @@ from dataclasses import replace
 
 from minrl.core.errors import ConfigError, DamagedError, did_you_mean
 from minrl.core.full_disk import skip_without_space
+from minrl.core.keys import EVALUATIONS
 from minrl.core.slurm import SlurmError
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated, pluralize
+from minrl.records.abandoned import move_aside
 from minrl.records.checksums import CHECKSUMS_FILE
-from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.records.directory import RESULT_FOLDERS, LifecycleState, TrialRecord, TrialStatus
 from minrl.records.owner import lock_trial_dir
-from minrl.records.reevaluation import delete_final_evaluation, keep_final_evaluation
+from minrl.records.reevaluation import FINAL_EVAL_FILE, delete_final_evaluation
 from minrl.records.stop_request import STOP_FILE, read_stop_request, request_stop
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_ledger
 from minrl.sweeps.running.locks import list_runner_folders
@@ -153,7 +155,8 @@ def undo_trial_stop(row: TrialRow) -> str:
     record = TrialRecord(row.path)
     if _write_state(record, LifecycleState.interrupted, None):
         (row.path / CHECKSUMS_FILE).unlink(missing_ok=True)
-        keep_final_evaluation(record, "the stopped trial continues, and is evaluated again")
+        results = [row.path / name for name in (FINAL_EVAL_FILE, *RESULT_FOLDERS, EVALUATIONS)]
+        move_aside(row.path, results, "the stopped trial continues, so these are the results of other weights")
         delete_final_evaluation(record)
     else:
         with suppress(OSError):  # not empty, because the trial has started

@@ -18,6 +18,7 @@ from minrl.records.checksums import (
     write_checksums,
 )
 from minrl.records.directory import (
+    ENDS_DIR,
     ORIGIN_FILE,
     POLICIES_DIR,
     SUPERSEDED_DIR,
@@ -25,7 +26,7 @@ from minrl.records.directory import (
     TrialRecord,
     list_saved_steps,
 )
-from minrl.records.earlier_ends import ENDS_DIR, MODEL_DIRS, list_earlier_end_steps
+from minrl.records.earlier_ends import MODEL_DIRS, list_earlier_end_steps
 from minrl.records.origin import Origin, write_origin
 from minrl.records.owner import lock_trial_dir, resolve_state
 from minrl.records.reevaluation import FINAL_EVAL_FILE

@@ -15,8 +15,10 @@ from minrl.core.code_copy import CodeCopy
 from minrl.core.garbage import freeze_imports
 from minrl.core.masking import mask_secrets
 from minrl.core.values import format_scalar
-from minrl.records.directory import TrialIdentity, TrialStatus
+from minrl.records.directory import AVERAGED_POLICY_DIR, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.evaluation import NamedEvaluation
 from minrl.records.log import LOG_FILE
+from minrl.records.reevaluation import read_average_power
 from minrl.sweeps.grid.overrides import format_override
 from minrl.sweeps.grid.sweep_grid import Scalar, SweepGrid
 from minrl.sweeps.trainers.built_in.cells import build_checked_cells, iter_unchecked_configs
@@ -26,7 +28,7 @@ from minrl.sweeps.trainers.built_in.spelling import check_no_cut_text, check_unq
 from minrl.sweeps.trainers.inputs import TrialInputs
 from minrl.sweeps.trainers.interface import Attempt, GridCell, Progress, Trainer
 from minrl.sweeps.trainers.needs import Needs
-from minrl.trainer.evaluation.named import NamedEvaluation
+from minrl.trainer.evaluation.planned import PlannedEvaluation, plan_evaluation_of_trial
 from minrl.trainer.recording.code_copies import run_from_copy
 from minrl.trainer.recording.recipes import Recipe, build_recipe
 from minrl.trainer.trial.preflight import describe_planned_run, find_first_problem, format_example, summarize_data
@@ -111,10 +113,19 @@ class BuiltInTrainer(Trainer):
         arguments = (config, attempt.identity, path, attempt.bases_dir, attempt.tracking, launcher)
         return run_trial(*arguments, base=attempt.base, forks=attempt.forks)
 
-    def evaluate(self, attempt: Attempt, evaluations: Sequence[NamedEvaluation]) -> Progress:
-        from minrl.trainer.trial.named_evaluations import run_named_evaluations  # it brings torch
+    def plan_evaluations(
+        self, trial: Recipe, variant: str, named: Sequence[NamedEvaluation]
+    ) -> list[PlannedEvaluation]:
+        return [plan_evaluation_of_trial(evaluation, trial) for evaluation in named]
 
-        return run_named_evaluations(attempt.path, evaluations, attempt.bases_dir)
+    def list_model_folders(self, record: TrialRecord) -> Sequence[str]:
+        return ["policy"] if read_average_power(record) is None else ["policy", AVERAGED_POLICY_DIR]
+
+    def evaluate(self, attempt: Attempt, evaluation: PlannedEvaluation) -> Progress:
+        from minrl.trainer.trial.named_evaluations import evaluate_trial  # it brings torch
+
+        evaluate_trial(TrialRecord(attempt.path), evaluation, attempt.bases_dir)
+        yield from ()  # it cannot be stopped on the way
 
 
 @cache

@@ -16,7 +16,8 @@ from minrl.core.code_copy import CodeCopy, read_from_copy
 from minrl.core.errors import ConfigError
 from minrl.core.masking import mask_secrets
 from minrl.core.values import read_yaml
-from minrl.records.directory import TrialIdentity
+from minrl.records.directory import TrialIdentity, TrialRecord
+from minrl.records.evaluation import NamedEvaluation
 from minrl.sweeps.grid.sweep_grid import Scalar, SweepGrid
 from minrl.sweeps.trainers.custom.inputs import CustomInputs, CustomRecipe
 from minrl.sweeps.trainers.custom.settings import (
@@ -27,7 +28,7 @@ from minrl.sweeps.trainers.custom.settings import (
 )
 from minrl.sweeps.trainers.interface import Attempt, GridCell, Progress, Trainer
 from minrl.sweeps.trainers.needs import Needs
-from minrl.trainer.evaluation.named import NamedEvaluation
+from minrl.trainer.evaluation.planned import PlannedEvaluation
 from minrl.trainer.recording.recipes import Recipe, SettingRules
 
 PLACEHOLDER_MODEL = "external"  # for a model that minrl neither creates nor reads
@@ -141,5 +142,13 @@ class CustomTrainer(Trainer):
     def use_code(self, code: CodeCopy) -> AbstractContextManager[None]:
         return read_from_copy(code)
 
-    def evaluate(self, attempt: Attempt, evaluations: Sequence[NamedEvaluation]) -> Progress:
-        raise ConfigError(f"{attempt.identity.sweep} has a custom trainer: evaluate its models with the key `evaluate`")
+    def plan_evaluations(
+        self, trial: Recipe, variant: str, named: Sequence[NamedEvaluation]
+    ) -> list[PlannedEvaluation]:
+        return []
+
+    def list_model_folders(self, record: TrialRecord) -> Sequence[str]:
+        return ()  # only its own evaluation knows what it needs
+
+    def evaluate(self, attempt: Attempt, evaluation: PlannedEvaluation) -> Progress:
+        raise NotImplementedError("a trainer that plans an evaluation must run it")

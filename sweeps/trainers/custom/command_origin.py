@@ -74,10 +74,10 @@ class CommandOrigin:
         self._started = self._describe_start()
         stored = read_origin(record.path) or Origin()
         self._earlier = stored if step else Origin(written=stored.written)
-        if command == config.program.evaluate:  # earlier versions of its script have no effect any more
-            renewed = set(self._named_files) - set(list_command_files(config, variant, config.program.command))
-            names = {name_project_file(path, self._root) for path in renewed}
-            self._earlier = replace(self._earlier, files=_without(self._earlier.files, names))
+        self._in_result_key: set[str] = set()  # the files that only `evaluate` names. Each result has its own versions
+        if command == config.program.evaluate:
+            own_files = set(self._named_files) - set(list_command_files(config, variant, config.program.command))
+            self._in_result_key = {name_project_file(path, self._root) for path in own_files}
         self._saved: Origin | None = None
         self._unread, self._offset = b"", 0
         self.report = create_report() if _can_watch(command or "", self._named_files) else None
@@ -140,6 +140,8 @@ class CommandOrigin:
         if self._step:  # it may read what an earlier command of the trial has written
             attempt = replace(attempt, files=_without(attempt.files, self._earlier.written))
         origin = self._earlier.extend(self._step, attempt)
+        if self._in_result_key:
+            origin = replace(origin, files=_without(origin.files, self._in_result_key))
         if origin != self._saved:
             self._saved = origin
             write_origin(self._record, origin)

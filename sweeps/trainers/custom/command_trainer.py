@@ -1,6 +1,6 @@
 """The trainer of a sweep file with the key `command`."""
 
-from collections.abc import Generator, Mapping
+from collections.abc import Generator, Mapping, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, Self
@@ -10,16 +10,25 @@ from minrl.config.compose import config_to_dict
 from minrl.config.schema import ProgramConfig
 from minrl.config.setting_warnings import NO_PENALTY
 from minrl.core.errors import DamagedError
-from minrl.core.masking import find_secrets, mask_secrets
+from minrl.core.file_hashes import hash_json
+from minrl.core.masking import find_secrets, mask_certain_secrets, mask_secrets
 from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.evaluation import NamedEvaluation
 from minrl.records.log import LOG_FILE
+from minrl.records.planned_results import HEADLINE
 from minrl.sweeps.grid.sweep_grid import SweepGrid
 from minrl.sweeps.trainers.custom.base import CustomTrainer
-from minrl.sweeps.trainers.custom.commands import format_shell_command, format_training_command
+from minrl.sweeps.trainers.custom.commands import (
+    describe_evaluate_command,
+    format_shell_command,
+    format_training_command,
+)
 from minrl.sweeps.trainers.custom.consent import ALLOW_COMMAND, confirm_command, require_command_consent
 from minrl.sweeps.trainers.custom.file_keys import COMMAND_KEYS, check_command_values, parse_program_config
 from minrl.sweeps.trainers.custom.inputs import CommandInputs, CustomInputs
 from minrl.sweeps.trainers.interface import Attempt, Progress
+from minrl.trainer.evaluation.planned import PlannedEvaluation
+from minrl.trainer.recording.recipes import Recipe
 
 
 class CommandTrainer(CustomTrainer):
@@ -64,6 +73,20 @@ class CommandTrainer(CustomTrainer):
         path = attempt.path
         statuses = run_custom_trainer(attempt.config, attempt.identity, path, path / LOG_FILE, attempt.tracking)
         return _report_new_steps(statuses, TrialRecord(path))
+
+    def plan_evaluations(
+        self, trial: Recipe, variant: str, named: Sequence[NamedEvaluation]
+    ) -> list[PlannedEvaluation]:
+        if trial.config.program.evaluate is None:
+            return []
+        described = describe_evaluate_command(trial.config, variant)
+        key = hash_json(mask_certain_secrets(described))
+        return [PlannedEvaluation(HEADLINE, (), key=key, former_key=hash_json(described))]
+
+    def evaluate(self, attempt: Attempt, evaluation: PlannedEvaluation) -> Progress:
+        from minrl.sweeps.trainers.custom.run import run_evaluate_command  # only here, because it needs pandas
+
+        return run_evaluate_command(attempt.config, TrialRecord(attempt.path), evaluation.key)
 
 
 def _report_new_steps(statuses: Generator[TrialStatus], record: TrialRecord) -> Progress:

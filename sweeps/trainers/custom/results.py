@@ -1,4 +1,4 @@
-"""Reads what the command `evaluate` has written, and records it as the trial's final evaluation."""
+"""Reads what the command `evaluate` has written, and stores it as a result of the trial."""
 
 import logging
 import math
@@ -26,8 +26,8 @@ _MAX_RESPONSES = 256
 log = logging.getLogger(__name__)
 
 
-def record_evaluation_results(record: TrialRecord, folder: Path, step: int, request: Mapping[str, str]) -> None:
-    """Records the metrics in `folder` under final/. Raises `ConfigError` unless they are those of one model.
+def read_evaluation_results(folder: Path) -> tuple[dict[str, float], pd.DataFrame | None]:
+    """The metrics in `folder` as final/*, and the solved problems. Raises `ConfigError` unless they are of one model.
 
     If the results have no overall accuracy, it is the mean over all problems, or without these over the benchmarks.
     """
@@ -56,6 +56,18 @@ def record_evaluation_results(record: TrialRecord, folder: Path, step: int, requ
         metrics[overall] = float(np.average([values[match[0]] for match in sets.values()], weights=sizes))
     if solved is not None:
         metrics[keys.final_key(keys.VAL_ALL, keys.PROBLEMS)] = float(len(solved))
+    return metrics, solved
+
+
+def write_evaluation_results(
+    record: TrialRecord,
+    step: int,
+    metrics: Mapping[str, float],
+    solved: pd.DataFrame | None,
+    request: Mapping[str, object],
+) -> None:
+    """Stores them as a result in the folder `record`."""
+    if solved is not None:
         (record.path / FINAL_DIR).mkdir(exist_ok=True)
         write_solve_count_table(
             record.path / FINAL_DIR / f"step_{step}.parquet", pa.Table.from_pandas(solved, SCHEMA, preserve_index=False)

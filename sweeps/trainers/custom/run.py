@@ -6,14 +6,16 @@ import signal
 import socket
 import time
 from collections.abc import Callable, Generator
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
 from minrl.config import TrialConfig
+from minrl.config.schema import ProgramConfig
 from minrl.core.errors import ConfigError, RankDiedError
+from minrl.core.masking import mask_certain_secrets
 from minrl.core.signals import STOP_SIGNALS
 from minrl.records.abandoned import REASON_FILE, move_aside
-from minrl.records.checksums import CHECKSUMS_FILE, write_checksums
+from minrl.records.checksums import write_checksums
 from minrl.records.directory import (
     MIRROR_FILE,
     OUTPUT_DIR,
@@ -25,8 +27,10 @@ from minrl.records.directory import (
     TrialRecord,
     TrialStatus,
 )
+from minrl.records.log import LOG_FILE
 from minrl.records.owner import lock_trial_dir, run_heartbeat
-from minrl.records.reevaluation import delete_final_evaluation, keep_final_evaluation, read_final_eval_settings
+from minrl.records.planned_results import HEADLINE
+from minrl.records.reevaluation import choose_result_folder
 from minrl.records.repair import repair_trial_record
 from minrl.records.system_metrics import record_system_metrics
 from minrl.records.tracking.background import BackgroundMirror
@@ -37,12 +41,13 @@ from minrl.sweeps.trainers.custom.command_files import (
     record_input_files,
 )
 from minrl.sweeps.trainers.custom.command_origin import CommandOrigin
-from minrl.sweeps.trainers.custom.commands import format_training_command, hash_evaluate_command
+from minrl.sweeps.trainers.custom.commands import NEW_RESULTS_DIR, format_training_command
+from minrl.sweeps.trainers.custom.inputs import select_training_values
 from minrl.sweeps.trainers.custom.logs import MetricsByStep, TrainerLogReader, merge_resumed_metrics
 from minrl.sweeps.trainers.custom.named_files import NamedFiles, StandInError
 from minrl.sweeps.trainers.custom.placeholders import RESULTS, split_command_without_outputs
 from minrl.sweeps.trainers.custom.process import RunningCommand, start_trial_command, wait_for_previous_attempt
-from minrl.sweeps.trainers.custom.results import record_evaluation_results
+from minrl.sweeps.trainers.custom.results import read_evaluation_results, write_evaluation_results
 from minrl.trainer.recording.environment import collect_environment
 from minrl.trainer.trial.early_stopping import EarlyStop, find_early_stop
 
@@ -78,11 +83,7 @@ def run_custom_trainer(
         record = TrialRecord(path)
         repair_trial_record(record, config, identity)
         status = record.status()
-        if (
-            status is not None
-            and status.state.final
-            and not (status.state is LifecycleState.done and _needs_evaluation(config, record))
-        ):
+        if status is not None and status.state.final:
             yield status
             return
         if not record.exists:
@@ -93,16 +94,10 @@ def run_custom_trainer(
             )
         with run_heartbeat(path) as report_phase, record_system_metrics(path, config.resources.gpus > 0):
             wait_for_previous_attempt(path)
-            if status is not None and (status.state is LifecycleState.done or record.environment().get(TRAINED_KEY)):
-                reason = (
-                    status.reason
-                    if status.state is LifecycleState.done
-                    else record.environment()[TRAINED_KEY]["reason"]
-                )
+            if trained := record.environment().get(TRAINED_KEY):  # up to 0.9, it ended only after `evaluate`
                 attempt = _TrainerAttempt(config, record, stdout_file, tracking, resumes=True, reads=False)
-                yield from attempt.run(report_phase, EarlyStop(LifecycleState.done, reason or ""))
+                yield from attempt.run(report_phase, EarlyStop(LifecycleState.done, trained["reason"] or ""))
                 return
-            _record_training_end(record, None)
             if config.program.resume is None or not any((path / OUTPUT_DIR).glob("*")):
                 cause = "the sweep has no `resume`" if config.program.resume is None else "it has saved nothing"
                 _abandon_attempt(path, f"the trial starts again, because {cause}")
@@ -119,19 +114,36 @@ def run_custom_trainer(
             yield from _restart_from_scratch(config, record, stdout_file, tracking, report_phase)
 
 
-def _needs_evaluation(config: TrialConfig, record: TrialRecord) -> bool:
-    """Whether the trial lacks the results of its command `evaluate`."""
-    command_id = hash_evaluate_command(config, record.identity().variant)
-    return command_id is not None and command_id != (read_final_eval_settings(record) or {}).get("evaluate")
+def run_evaluate_command(config: TrialConfig, record: TrialRecord, key: str) -> Generator[None]:
+    """Runs `evaluate` for a finished trial, and stores its result under `key`. A failure changes no other result."""
+    path, scratch = record.path, record.path / NEW_RESULTS_DIR
+    with record_system_metrics(path, config.resources.gpus > 0):
+        wait_for_previous_attempt(path)
+        move_aside(path, [scratch], "the last `evaluate` did not succeed")
+        scratch.mkdir(parents=True, exist_ok=True)
+        attempt = _TrainerAttempt(config, record, path / LOG_FILE, None, resumes=True, reads=False)
+        with closing(attempt.evaluate()) as statuses:
+            yield from (None for _ in statuses)
+    status = record.status()
+    assert status is not None
+    metrics, solved = read_evaluation_results(scratch)
+    folder = choose_result_folder(record, HEADLINE, key)
+    move_aside(path, [folder.path / RESULTS], "these results of `evaluate` were incomplete")
+    folder.path.mkdir(parents=True, exist_ok=True)
+    scratch.replace(folder.path / RESULTS)
+    settings = _select_evaluate_settings(config.program)
+    if settings != _select_evaluate_settings(record.config().program):
+        (path / MIRROR_FILE).unlink(missing_ok=True)  # the parameters of a run in MLflow cannot change
+    request = {"name": HEADLINE, "key": key, "settings": mask_certain_secrets(settings)}
+    write_evaluation_results(folder, status.step, metrics, solved, request)
 
 
-def _record_training_end(record: TrialRecord, end: EarlyStop | None) -> None:
-    """Records how training has ended, for attempts that only evaluate."""
-    environment = record.environment()
-    environment.pop(TRAINED_KEY, None)
-    if end is not None:
-        environment[TRAINED_KEY] = {"reason": end.reason}
-    record.write_environment(environment)
+def _select_evaluate_settings(program: ProgramConfig) -> dict[str, str | None]:
+    """Those that can change while a trial stays the same. Readers take them from the result that counts."""
+    own_values = program.values.keys() - select_training_values(program).keys()
+    return {"program.evaluate": program.evaluate} | {
+        f"program.values.{name}": program.values[name] for name in own_values
+    }
 
 
 def _restart_from_scratch(
@@ -158,7 +170,7 @@ def _restart_from_scratch(
 
 
 class _TrainerAttempt:
-    """One start of the trainer, and of the command `evaluate` after it."""
+    """One start of one of the trainer's commands."""
 
     def __init__(
         self,
@@ -192,18 +204,13 @@ class _TrainerAttempt:
         self._last_output = 0, time.monotonic()  # the size of the output, and when it last grew
 
     def run(self, report_phase: Callable[[str], None], end: EarlyStop | None = None) -> Generator[TrialStatus]:
-        """Yields until the commands have ended. Raises an error if one failed. end: of the training, if it is over."""
-        if end is not None:
-            _record_training_end(self._record, end)
+        """Yields until the training has ended. Raises an error if it failed. end: of the training, if it is over."""
         yield self._update_status(LifecycleState.running)
         self._mirror = BackgroundMirror(self._tracking, self._record) if self._tracking else None
         try:
             if end is None:
                 report_phase("running its command")
                 end = yield from self._train()
-            if end.state is LifecycleState.done and _needs_evaluation(self._config, self._record):
-                report_phase("evaluating")
-                end = yield from self._evaluate(end)
         except GeneratorExit:
             self._record_new_logs(include_last=True)
             self._finish(EarlyStop(LifecycleState.interrupted, ""))
@@ -231,28 +238,13 @@ class _TrainerAttempt:
             log.warning("stop: the trainer has not logged %s, so this rule had no effect", ", ".join(sorted(unknown)))
         return EarlyStop(LifecycleState.done, "")
 
-    def _evaluate(self, end: EarlyStop) -> Generator[TrialStatus, None, EarlyStop]:
-        """Replaces an earlier evaluation. A failure does not lose the training."""
-        record = self._record
-        folder = record.path / RESULTS
-        command_id = hash_evaluate_command(self._config, self._variant)
-        _record_training_end(record, end)
-        self._reads_logs = False
-        self._early_stop = None
+    def evaluate(self) -> Generator[TrialStatus]:
+        """Runs the command `evaluate`. The trial's status stays as it is."""
         self._has_trained = True
-        if record.config().program != self._program:
-            record.write_config(self._config)
-        (record.path / CHECKSUMS_FILE).unlink(missing_ok=True)
-        keep_final_evaluation(record, "`evaluate` has changed")
-        delete_final_evaluation(record)
-        move_aside(record.path, [folder], "`evaluate` runs again")
-        folder.mkdir(exist_ok=True)
         result = yield from self._run_command(self._program.evaluate)
         if isinstance(result, EarlyStop):
-            return result
+            raise CommandError(f"evaluate was stopped: {result.reason}", has_trained=True)
         self._check_exit_code("evaluate", result)
-        record_evaluation_results(record, folder, self._metrics_writer.step, {"evaluate": str(command_id)})
-        return end
 
     def _run_command(
         self, text: str | None, starts_anew: bool = False

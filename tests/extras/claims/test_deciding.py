@@ -10,7 +10,7 @@ import pytest
 from minrl.core.errors import ConfigError
 from minrl.extras.claims.deciding import plan_interim_seed_counts
 from minrl.records.directory import MetricLine, TrialRecord
-from minrl.records.reevaluation import clear_named_evaluation, write_final_evaluation
+from minrl.records.reevaluation import choose_result_folder, write_final_evaluation
 from minrl.sweeps.running.job import TrialJob
 from minrl.trainer.evaluation.size import EvaluationSize
 from tests.sweeps.without_ray import recorded, run_jobs
@@ -48,9 +48,9 @@ def evaluations(monkeypatch: pytest.MonkeyPatch, recorded_here: Path) -> list[st
             recorded(job)
             (job.path / "policy").mkdir(exist_ok=True)
         for named in job.evaluations:
-            size = EvaluationSize(8, overrides=named.settings, fingerprint=named.fingerprint)
+            size = EvaluationSize(8, request=named.describe_request())
             line = MetricLine(job.config.trainer.steps, 0, {"final/all/average_at_8": 0.0})
-            write_final_evaluation(clear_named_evaluation(record, named.name), line, size.to_dict(), [])
+            write_final_evaluation(choose_result_folder(record, named.name, named.key), line, size.to_dict(), [])
             done.append(named.settings[0])
 
     choices = iter([8])

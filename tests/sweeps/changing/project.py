@@ -11,7 +11,7 @@ import sys
 import yaml
 
 from minrl.records.directory import MetricLine
-from minrl.records.reevaluation import clear_named_evaluation, write_final_metrics
+from minrl.records.reevaluation import choose_result_folder, write_final_metrics
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.trainer.evaluation.size import EvaluationSize
 from tests.sweeps.changing.cheap_trainer import Study, compute_accuracy
@@ -154,7 +154,9 @@ class Project(Study):
     def evaluate(self, record, size, folder=None):
         """A score that depends on all steps, and on the settings of the evaluation."""
         steps = record.config().trainer.steps
-        score = compute_accuracy([(record.path / "used.jsonl").read_text(), record.identity().seed, size.overrides])
+        score = compute_accuracy(
+            [(record.path / "used.jsonl").read_text(), record.identity().seed, size.to_dict()["overrides"]]
+        )
         (record.path / "policy").mkdir(exist_ok=True)
         metrics = {"final/all/average_at_4": score, "final/all/problems": 32.0}
         write_final_metrics(folder or record, MetricLine(steps, 0, metrics), size.to_dict())
@@ -163,8 +165,8 @@ class Project(Study):
         self.minrl("reevaluate", self.name, "--k", "4", f"evaluation.temperature={temperature}", "--offline")
 
     def _evaluate_again(self, record, named, *_):
-        size = EvaluationSize(4, overrides=named.settings, fingerprint=named.fingerprint)
-        self.evaluate(record, size, clear_named_evaluation(record, named.name))
+        size = EvaluationSize(4, request=named.describe_request())
+        self.evaluate(record, size, choose_result_folder(record, named.name, named.key))
 
     def _train(self, *arguments, **options):
         """The package is on the path as after `pip install -e`, and each trial has a new process."""

@@ -184,10 +184,13 @@ def test_it_is_also_trained_again_if_its_record_got_the_new_value(project, monke
     project.values["judge_token"] = "Wintersonne25"
     with monkeypatch.context() as patch:
         hide_edits(patch)
-        project.submit()  # a custom trainer's trial is evaluated again, which writes its settings
+        project.submit()
     record = TrialRecord(project.rows()[0].path)
-    if not project.has_custom_trainer:
-        config = record.config()
+    config = record.config()
+    if project.has_custom_trainer:  # that release wrote the settings when it evaluated the trial again
+        values = {**config.program.values, "judge_token": "Wintersonne25"}
+        record.write_config(replace(config, program=replace(config.program, values=values)))
+    else:
         update_record_for_resume(
             record, replace(config, algorithm=replace(config.algorithm, step_params=project.values))
         )

@@ -3,7 +3,7 @@
 import pytest
 
 from minrl.records.directory import MetricLine
-from minrl.records.reevaluation import clear_named_evaluation, write_final_metrics
+from minrl.records.reevaluation import choose_result_folder, write_final_metrics
 from minrl.trainer.custom_code.loading import import_custom_object
 from minrl.trainer.evaluation.size import EvaluationSize
 from tests.sweeps.changing.cheap_trainer import Study
@@ -23,8 +23,8 @@ def study(tmp_path, monkeypatch):
 
     def grade_once(record, named, *_):
         study.grades.append(import_custom_object("task.reward", "marks:grade", "function")(""))
-        size = EvaluationSize(4, overrides=named.settings, fingerprint=named.fingerprint)
-        write_final_metrics(clear_named_evaluation(record, named.name), MetricLine(2, 0, {}), size.to_dict())
+        size = EvaluationSize(4, request=named.describe_request())
+        write_final_metrics(choose_result_folder(record, named.name, named.key), MetricLine(2, 0, {}), size.to_dict())
 
     monkeypatch.setattr("minrl.trainer.trial.named_evaluations.evaluate_trial", grade_once)
     study.evaluate = lambda record, size: (record.path / "policy").mkdir()
@@ -33,7 +33,7 @@ def study(tmp_path, monkeypatch):
 
 
 def reevaluate(study, *options, codes=(0,)):
-    return study.minrl("reevaluate", "week", "--offline", "--name", f"after{len(study.grades)}", *options, codes=codes)
+    return study.minrl("reevaluate", "week", "--offline", "--k", str(2 + len(study.grades)), *options, codes=codes)
 
 
 def test_edits_do_not_reach_the_evaluation_unless_the_reward_is_named_again(study):

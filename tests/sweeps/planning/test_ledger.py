@@ -304,7 +304,7 @@ def test_a_remembered_trial_shows_a_later_loss(remembered: TrialRow, name: str, 
     assert read_ledger(sweep_dir)[0].is_damaged
 
 
-@pytest.mark.parametrize("change", [{"steps": 60}, {"evaluate": "new"}, {keys.EVALUATIONS: {"hard": "digest"}}])
+@pytest.mark.parametrize("change", [{"steps": 60}, {"results": {"": "new"}}, {"results": {"hard": "digest"}}])
 def test_a_remembered_trial_follows_its_plan(remembered: TrialRow, change: dict[str, Any]) -> None:
     entry = (read_plan(remembered.path.parent) or {})["trials"][0]
     [row] = read_trial_rows(remembered.path.parent, [{**entry, **change}])
@@ -317,7 +317,7 @@ def test_a_remembered_trial_shows_a_lost_named_evaluation(remembered: TrialRow) 
     content = {"step": 50, "timestamp_ms": 0, "metrics": {}, "asked": {"fingerprint": "digest"}}
     evaluation.write_json("evaluation.json", content)
     sweep_dir = remembered.path.parent
-    entries = [{**(read_plan(sweep_dir) or {})["trials"][0], keys.EVALUATIONS: {"hard": "digest"}}]
+    entries = [{**(read_plan(sweep_dir) or {})["trials"][0], "results": {"hard": "digest"}}]
     assert read_trial_rows(sweep_dir, entries)[0].state is TrialState.done
     (evaluation.path / "evaluation.json").write_text("")
     assert read_trial_rows(sweep_dir, entries)[0].pending_evaluations == ("hard",)

@@ -8,6 +8,7 @@ import sys
 import time
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pandas as pd
@@ -17,16 +18,18 @@ import pytest
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core.errors import ConfigError, RankDiedError
 from minrl.records.directory import PROGRAM_KEY, LifecycleState, TrialRecord
-from minrl.records.reevaluation import read_final_metrics
+from minrl.records.reevaluation import read_final_metrics, select_results
 from minrl.records.repair import find_record_damage
 from minrl.records.tracking.store import MlflowTarget
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import read_trial_rows
 from minrl.sweeps.planning.trials import build_plan_entries, expand_to_trials
+from minrl.sweeps.running.evaluating import run_evaluations
 from minrl.sweeps.running.submission import Submission, plan_sweep
 from minrl.sweeps.trainers.custom import guard, run
 from minrl.sweeps.trainers.custom.commands import format_training_command
 from minrl.sweeps.trainers.custom.run import run_custom_trainer
+from minrl.sweeps.trainers.interface import Attempt
 from tests.mock_gpus import MockGpus
 
 pytestmark = pytest.mark.long  # these tests start programs
@@ -74,6 +77,11 @@ class Sweep:
 
     def run(self, tracking=None):
         return [*self.start(tracking=tracking)][-1]
+
+    def start_evaluation(self):
+        trial, record = self.trials[0], self.record
+        attempt = Attempt(trial.config, trial.identity, record.path, self.folder / "bases", None)
+        return run_evaluations(record, trial.evaluations, partial(trial.trainer.evaluate, attempt))
 
     def until(self, name, running=None):
         running = running or self.start()
@@ -444,37 +452,41 @@ def test_evaluate_gives_the_final_evaluation_and_never_trains_again(tmp_path):
     def sweep(solved):
         return Sweep(tmp_path, EVALUATING, evaluate="python train.py {seed} {results} {n}", overrides={"n": solved})
 
-    def standing(each):
-        return read_trial_rows(tmp_path / "runs", build_plan_entries(each.trials))[0].state
+    def read_row(solved):
+        row = read_trial_rows(tmp_path / "runs", build_plan_entries(sweep(solved).trials))[0]
+        return row.state_name, row.metrics.get("final/gsm8k/average_at_1")
 
     Sweep(tmp_path, EVALUATING).run()
+    list(sweep(1).start_evaluation())
+    assert (read_row(1), read_row(4)) == (("done", 1 / 8), ("to evaluate", None))
     (tmp_path / "broken").touch()
     with pytest.raises(RuntimeError, match="evaluate"):
-        sweep(1).run()
+        list(sweep(4).start_evaluation())
+    assert sweep(4).record.status().state is LifecycleState.done
+    assert (read_row(1), read_row(4)) == (("done", 1 / 8), ("evaluation failed", None))
     (tmp_path / "broken").unlink()
-    assert (sweep(1).run().state, standing(sweep(1)), standing(sweep(4))) == (
-        LifecycleState.done,
-        "done",
-        "interrupted",
-    )
-    assert [sweep(4).run().state, sweep(4).run().state] == [LifecycleState.done] * 2
+    for solved in (4, 1, 4):
+        list(sweep(solved).start_evaluation())
+    assert (read_row(1), read_row(4)) == (("done", 1 / 8), ("done", 4 / 8))
     assert (tmp_path / "started").read_text().split() == ["train", *["evaluate"] * 3]
     record = sweep(4).record
     sets = {"gsm8k": 4 / 8, "aime24": 1.0, "all": 8 / 12}
     assert {name: read_final_metrics(record)[f"final/{name}/average_at_1"] for name in sets} == pytest.approx(sets)
-    assert pd.read_parquet(record.path / "final" / "step_2.parquet")["correct"].sum() == 8
-    assert not [*find_record_damage(record)]
+    folder = record.path / select_results(record)[""].prefix
+    assert pd.read_parquet(folder / "final" / "step_2.parquet")["correct"].sum() == 8
+    assert not [*find_record_damage(record), *record.path.glob("abandoned")]
 
 
 def test_an_interrupted_evaluation_does_not_train_again(tmp_path):
     script = "log([1]); assert not os.path.exists('up')"
-    evaluate = "test -e up || (touch up; sleep 60); echo '{{\"accuracy\": 0.5}}' > {results}/a.json"
+    evaluate = "test -e up || (touch up {results}/cut.json; sleep 60); echo '{{\"accuracy\": 0.5}}' > {results}/a.json"
     sweep = Sweep(tmp_path, script, evaluate=evaluate)
-    sweep.until("up").close()
-    assert (sweep.run().state, read_final_metrics(sweep.record)) == (
-        LifecycleState.done,
-        {"final/all/average_at_1": 0.5},
-    )
+    sweep.run()
+    sweep.until("up", sweep.start_evaluation()).close()
+    assert sweep.run().state is LifecycleState.done
+    list(sweep.start_evaluation())
+    assert read_final_metrics(sweep.record) == {"final/all/average_at_1": 0.5}
+    assert [file.name for file in (sweep.record.path / "results").iterdir()] == ["a.json"]
 
 
 @pytest.mark.thorough

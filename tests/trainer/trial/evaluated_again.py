@@ -1,14 +1,18 @@
 """Adds a named evaluation to a finished trial."""
 
-from minrl.records.reevaluation import read_final_metrics
-from minrl.trainer.evaluation.named import NamedEvaluation
+from minrl.records.evaluation import NamedEvaluation
+from minrl.records.reevaluation import choose_result_folder, read_final_metrics
+from minrl.trainer.evaluation.planned import plan_evaluation_of_trial
+from minrl.trainer.recording.recipes import Recipe
 from minrl.trainer.trial.named_evaluations import evaluate_trial
 
 
 def evaluate_again(record, bases_dir, *settings):
     """Returns the evaluation's folder, which reads like that of a trial."""
-    evaluate_trial(record, NamedEvaluation("again", settings), record.status().step, bases_dir)
-    return record.evaluation_record("again")
+    planned = plan_evaluation_of_trial(NamedEvaluation("again", settings), Recipe(record.config(), {}))
+    folder = choose_result_folder(record, planned.name, planned.key)
+    evaluate_trial(record, planned, bases_dir)
+    return folder
 
 
 def read_scores(record):

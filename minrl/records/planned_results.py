@@ -1,0 +1,65 @@
+"""Which of a trial's stored results count: those that the sweep's newest plan asks for.
+
+A result is stored with a *key*, the hash of what was measured. The plan maps names to keys. So an edit hides a result
+and an undo shows it again, although no file of the trial changes.
+"""
+
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from functools import lru_cache
+from pathlib import Path
+from typing import Any, Self
+
+from minrl.core.file_versions import read_file_stamp
+from minrl.core.masking import MASK
+from minrl.records.directory import ENDS_DIR
+from minrl.records.plan import PLAN_FILE, SUBMISSIONS_DIR, read_intact_plan
+from minrl.records.upgrade import list_former_result_keys
+
+HEADLINE = ""  # in place of a name: the evaluation whose metrics have no prefix
+NO_FOLDER = "hidden/"  # where readers look for the tables of a name whose own folder has a result that does not count
+
+
+@dataclass(frozen=True)
+class PlannedResults:
+    """The keys of one trial's results, by name. Only a custom trainer has one for `HEADLINE`.
+
+    is_complete: other names show nothing. Otherwise, as for a trial outside the plan, each shows its newest result.
+    """
+
+    keys: Mapping[str, str] = field(default_factory=dict)
+    is_complete: bool = False
+
+    @classmethod
+    def from_entry(cls, entry: Mapping[str, Any], plan: Mapping[str, Any]) -> Self:
+        """Those of one of the trials of `plan`."""
+        if "results" in entry:
+            return cls(entry["results"], is_complete=True)
+        return cls(list_former_result_keys(entry, plan))
+
+    def shows_any(self, name: str) -> bool:
+        """Whether the plan leaves open which result this name shows."""
+        return not self.is_complete and name not in self.keys
+
+    def shows(self, name: str, key: str) -> bool:
+        """Whether a result counts that MLflow or an archive has under this name. Its key may be masked there."""
+        if name not in self.keys:
+            return not self.is_complete
+        return key == self.keys[name] or (key.startswith(MASK) and not self.keys[name].startswith(MASK))
+
+
+def read_planned_results(trial: Path) -> PlannedResults:
+    """Those of the trial in this folder, or of one of its earlier ends."""
+    trial = Path(os.path.abspath(trial))
+    if trial.parent.name == ENDS_DIR and (trial.parents[1] / "trial.json").exists():
+        trial = trial.parents[1]
+    stamps = tuple(read_file_stamp(trial.parent / name) for name in (PLAN_FILE, SUBMISSIONS_DIR))
+    return _read_results_by_folder(trial.parent, stamps).get(trial.name, PlannedResults())
+
+
+@lru_cache(maxsize=16)  # readers ask for each trial of a sweep in turn
+def _read_results_by_folder(sweep_dir: Path, _stamps: object) -> dict[str, PlannedResults]:
+    plan: Mapping[str, Any] = read_intact_plan(sweep_dir) or {}
+    entries = (entry for entry in plan.get("trials", ()) if isinstance(entry, dict) and "directory" in entry)
+    return {entry["directory"]: PlannedResults.from_entry(entry, plan) for entry in entries}

@@ -1,0 +1,63 @@
+"""Adds evaluations to a finished trial, whichever trainer it has.
+
+The trial's own status stays as it is, also if an evaluation fails. `TrialRecord.job_record` has that of this work.
+"""
+
+import logging
+import os
+import socket
+import time
+from collections.abc import Callable, Sequence
+
+from minrl.core.errors import RankDiedError, ServiceError
+from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.records.owner import lock_trial_dir, run_heartbeat
+from minrl.records.reevaluation import list_missing_evaluations
+from minrl.sweeps.trainers.interface import Progress
+from minrl.trainer.evaluation.planned import PlannedEvaluation
+
+log = logging.getLogger(__name__)
+
+
+def run_evaluations(
+    record: TrialRecord, evaluations: Sequence[PlannedEvaluation], evaluate: Callable[[PlannedEvaluation], Progress]
+) -> Progress:
+    """Locks the trial, and runs those that it lacks. A killed process loses only the one that it has not finished.
+
+    If one fails, the others still run. The first error is then recorded, and raised.
+    """
+    trained, job = record.status(), record.job_record()
+    assert trained is not None
+
+    def write_state(state: LifecycleState, reason: str | None = None) -> None:
+        now = time.time()
+        job.write_status(
+            TrialStatus(state, trained.step, trained.steps, now, now, os.getpid(), socket.gethostname(), reason)
+        )
+
+    errors: dict[str, Exception] = {}
+    with lock_trial_dir(record.path), run_heartbeat(record.path) as set_phase:
+        write_state(LifecycleState.running)
+        try:
+            for evaluation in evaluations:
+                if not list_missing_evaluations(record, {evaluation.name: evaluation.key}):  # also under another name
+                    continue
+                set_phase(f"evaluating {evaluation.name}".strip())
+                try:
+                    yield from evaluate(evaluation)
+                except Exception as error:
+                    errors[evaluation.name] = error
+                    if isinstance(error, RankDiedError | ServiceError):  # another attempt may succeed
+                        raise
+                    log.exception("the evaluation %s failed", evaluation.name)
+                else:
+                    yield trained
+        finally:
+            reason = next((record.mask_message(_describe_error(*failure)) for failure in errors.items()), None)
+            write_state(LifecycleState.failed if errors else LifecycleState.interrupted, reason)
+    if errors:
+        raise next(iter(errors.values()))
+
+
+def _describe_error(name: str, error: Exception) -> str:
+    return (f"evaluation {name}: {type(error).__name__}: {error}" if name else f"{error}\n").splitlines()[0]

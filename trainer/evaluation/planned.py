@@ -1,0 +1,144 @@
+"""Resolves a named evaluation for a trial, and gives it the key under which its result is stored.
+
+The key is a hash of the values in effect. Spelling, order, paths, API keys and settings of speed play no part in it.
+"""
+
+import inspect
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, NamedTuple
+
+from minrl.config import TaskConfig, TrialConfig
+from minrl.config.compose import flatten_config, override_key
+from minrl.core.errors import ConfigError
+from minrl.core.file_hashes import hash_json
+from minrl.core.masking import MASK, find_secrets, mask_certain_secrets, mask_secrets
+from minrl.core.values import format_scalar
+from minrl.records.evaluation import Evaluation, Grader, NamedEvaluation
+from minrl.records.upgrade import upgrade_evaluation_settings
+from minrl.trainer.custom_code.task_loading import canonical_task_name, import_task_class
+from minrl.trainer.evaluation.named import override_evaluation, reset_grader, resolve_evaluation, unify_setting_names
+from minrl.trainer.evaluation.settings import is_dataset_task
+from minrl.trainer.recording.input_hashes import MODULE_PREFIX
+from minrl.trainer.recording.recipes import Recipe, replace_paths_by_hashes
+
+_TRAINING_PARAMS = ("train", "solution")  # of the tasks for data files. With held-out sets, no evaluation reads them
+
+
+@dataclass(frozen=True, kw_only=True)
+class PlannedEvaluation(NamedEvaluation):
+    """An evaluation that one trial is to get.
+
+    key: that of its result. value: None if the trial's trainer has its own way to evaluate.
+    measured: the part of `value` that the key is made from.
+    changes: overrides for all that differs from the trial's settings. Comparisons read them.
+    former_key: the one that an earlier release gave the same evaluation, if that is known.
+    """
+
+    key: str
+    value: Evaluation | None = field(default=None, repr=False)
+    measured: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    changes: tuple[str, ...] = ()
+    former_key: str = ""
+
+    def describe_request(self) -> dict[str, Any]:
+        """What is stored with its result."""
+        described = {"name": self.name, "key": self.key, "evaluation": self.measured}
+        return {"overrides": list(self.changes), "fingerprint": self.fingerprint, **described}
+
+
+class KnownResult(NamedTuple):
+    """What identifies a stored result. measured: None in an archive, and for earlier releases."""
+
+    key: str
+    settings: tuple[str, ...]
+    measured: Mapping[str, Any] | None = None
+
+
+def plan_evaluation_of_trial(named: NamedEvaluation, trial: Recipe) -> PlannedEvaluation:
+    """Raises `ConfigError` for settings that do not fit the trial."""
+    value = resolve_evaluation(trial.config, named.settings)
+    value = replace(value, problems=replace(value.problems, left_out=named.left_out))
+    measured = _describe_measurement(value, named, trial)
+    key = hash_json(mask_secrets(measured))  # it leaves the runs folder
+    return PlannedEvaluation(
+        named.name,
+        named.settings,
+        named.inputs,
+        named.left_out,
+        named.is_added,
+        key=f"{MASK}-{key}" if find_secrets(named.settings) else key,
+        value=value,
+        measured=measured,
+        changes=_list_changes(trial.config, named),
+    )
+
+
+def adopt_stored_key(planned: PlannedEvaluation, trial: Recipe, stored: Collection[KnownResult]) -> PlannedEvaluation:
+    """The evaluation with the key of a stored result that has measured the same, although its key was made otherwise.
+
+    Earlier releases hashed the text of the settings, and each user masks a guessed secret with another hash.
+    """
+    if any(result.key == planned.key for result in stored):
+        return planned
+    same = (result for result in stored if _has_measured(result, planned, trial))
+    return replace(planned, key=next((result.key for result in same), planned.key))
+
+
+def _has_measured(result: KnownResult, planned: PlannedEvaluation, trial: Recipe) -> bool:
+    if planned.value is None:
+        return result.key == planned.former_key
+    if result.measured is not None:
+        return hash_json(result.measured) == hash_json(planned.measured)
+    # Only with the planned data, code and left-out problems do these settings give the result's key.
+    candidates = (planned, replace(planned, settings=result.settings))
+    former = next(
+        (named for named in candidates if result.key in (named.fingerprint, named.unmasked_fingerprint)), None
+    )
+    if former is None:
+        return False
+    try:
+        value = override_evaluation(trial.config, upgrade_evaluation_settings(former.settings))
+    except ConfigError:  # they are no settings of today, so they are not the planned ones
+        return False
+    value = replace(value, problems=replace(value.problems, left_out=planned.left_out))
+    return _describe_measurement(value, planned, trial) == planned.measured
+
+
+def _describe_measurement(value: Evaluation, named: NamedEvaluation, trial: Recipe) -> dict[str, Any]:
+    """The values that have an effect, with hashes in place of paths. The trial's code counts by its name."""
+    grader = value.grader
+    if grader.reward is None:
+        grader = Grader(params=grader.params)
+    elif grader.correct_by != "task" and is_dataset_task(TaskConfig(value.problems.task)):
+        grader = replace(grader, params={})
+    content = replace(value, grader=grader).to_dict()
+    data = {label: digest for label, digest in trial.inputs.items() if not label.startswith(MODULE_PREFIX)}
+    hashes = Recipe(trial.config, {**data, **named.inputs})
+    unused = _list_unused_params(value)
+    for part in content.values():
+        if "params" in part:
+            part["params"] = {name: item for name, item in part["params"].items() if name not in unused}
+        part.update({name: replace_paths_by_hashes(f"task.{name}", item, hashes) for name, item in part.items()})
+    content["problems"] |= {"task": canonical_task_name(value.problems.task), "left_out": hash_json(named.left_out)}
+    content["inputs"] = sorted(set(named.inputs.values()) - set(data.values()))
+    return mask_certain_secrets(content)
+
+
+def _list_unused_params(value: Evaluation) -> set[str]:
+    """The parameters of a task for data files that have their default, or that change no result."""
+    if not is_dataset_task(TaskConfig(value.problems.task)):
+        return set()
+    params = {**value.problems.params, **value.prompt.params, **value.grader.params}
+    defaults = inspect.signature(import_task_class(value.problems.task)).parameters
+    unchanged = {name for name, item in params.items() if name in defaults and item == defaults[name].default}
+    return {"processes", *unchanged, *(_TRAINING_PARAMS if params.get("eval") else ())}
+
+
+def _list_changes(trial: TrialConfig, named: NamedEvaluation) -> tuple[str, ...]:
+    """The evaluation's settings, after those of the trial's grader that they reset."""
+    settings = unify_setting_names(named.settings)
+    trained, reset = flatten_config(trial), flatten_config(reset_grader(trial, settings))
+    skipped = {*map(override_key, settings), "task.threshold_confirmed"}
+    resets = (key for key, value in trained.items() if reset.get(key) != value and key not in skipped)
+    return tuple(mask_certain_secrets([*(f"{key}={format_scalar(reset.get(key))}" for key in resets), *settings]))
