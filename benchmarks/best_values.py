@@ -1,92 +1,194 @@
-"""Simulates the test of two variants at their best values: its false verdicts, and its power.
+"""Simulates the comparison of two variants at their best values, with a full grid and with a search.
 
     python -m benchmarks.best_values [--studies 10000]
 
 A run's score is its method's curve at its value, plus Gaussian noise with a standard deviation of 1. The curves of
-equal methods have the same highest point. The test is minrl's: `estimate_mean`, checked with `estimate_choice_bias`.
+equal methods have the same highest mean. The race, the choice and the test are minrl's own functions. Noise that all
+runs of a seed share changes none of their results, so the runs have none.
 """
 
 import argparse
 import itertools
-from dataclasses import replace
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
-from minrl.analysis.statistics.best_of import estimate_choice_bias
-from minrl.analysis.statistics.means import ALPHA, Array, MeanEstimate, SensitivityCheck, estimate_mean
+from minrl.analysis.statistics.best_of import compute_choice_means, estimate_luck
+from minrl.analysis.statistics.means import ALPHA, Array, MeanEstimate, estimate_mean
+from minrl.analysis.statistics.race import run_race
 from minrl.core.text_table import align_columns
 
-SEEDS = (3, 4, 5, 7, 10)
-CURVATURES = {"flat": 0.0, "gentle": 0.3, "peaked": 3.0}  # what one step from the best value loses
-# Standard deviations of further noise: shared by all runs of a seed, and by those of a seed and variant.
-NOISES = ((0.0, 0.0), (3.0, 0.0), (1.0, 1.0))
-DESIGNS = ((3, 3), (5, 5), (7, 7), (7, 3), (3, 1), (5, 1), (7, 1))  # the numbers of values of both sides
-GAIN = 2.0  # of the first side, for the power
+SEEDS = (3, 5, 10)
+DESIGNS = ((3, 3), (5, 5), (7, 7), (7, 3), (3, 1), (5, 1), (7, 1))  # the numbers of listed values of both sides
+NUM_FURTHER = 2  # values that a search may add at each end, as by default
+GAIN = 2.0  # of the better method, for the power
+COLLAPSE = 10.0  # what a collapsed run loses
 CHUNK = 500  # studies at a time, to save memory
 
 
+class Curve(NamedTuple):
+    """How the score depends on the value.
+
+    curvature: what one step from the peak loses.
+    is_beyond: the peak is one or two steps above the listed values, and the grid has the further values, too.
+    collapses: the share of all runs that collapse. collapses_above: that of the runs above the peak.
+    """
+
+    curvature: float
+    is_beyond: bool = False
+    collapses: float = 0.0
+    collapses_above: float = 0.0
+
+
+CURVES = {
+    "flat": Curve(0.0),
+    "gentle": Curve(0.25),
+    "peaked": Curve(2.0),
+    "beyond the edge": Curve(1.0, is_beyond=True),
+    "collapses above": Curve(0.25, collapses_above=0.3),
+    "collapses": Curve(0.25, collapses=0.1),
+}
+
+
 class Side(NamedTuple):
-    """A variant's scores at its best value [studies, seeds], and the estimated bias of their mean [studies]."""
+    """A variant's scores at its chosen value [studies, seeds], their luck [studies], and its mean number of trials."""
 
     scores: Array
-    bias: Array
+    luck: Array
+    num_trials: float
 
 
-def simulate_side(
-    rng: np.random.Generator, studies: int, seeds: int, values: int, curvature: float, shared: Array | float = 0.0
-) -> Side:
-    """shared: noise [studies, seeds] that the variant's runs have at all values."""
-    curve = -curvature * (np.arange(values) - values // 2) ** 2
-    scores = curve[:, None] + rng.standard_normal((studies, values, seeds)) + np.atleast_2d(shared)[:, None, :]
-    best = scores[np.arange(studies), scores.mean(axis=-1).argmax(axis=-1)]
-    chunks = (scores[start : start + CHUNK] for start in range(0, studies, CHUNK))
-    return Side(best, np.concatenate(list(map(estimate_choice_bias, chunks))) if values > 1 else np.zeros(studies))
+class Rates(NamedTuple):
+    """Of one pair of sides. errors: verdicts on equal methods, and so intervals that miss any true lead.
 
-
-def estimate_lead(of: Side, against: Side, gain: float = 0.0) -> MeanEstimate:
-    differences = of.scores - against.scores + gain
-    without_luck = estimate_mean(differences - (of.bias - against.bias)[:, None])
-    return replace(estimate_mean(differences), checks=(SensitivityCheck("luck", without_luck),))
-
-
-def measure_verdict_rate(estimate: MeanEstimate) -> float:
-    return float(np.mean(2 * np.minimum(estimate.p_value_above(), estimate.p_value_below()) < ALPHA))
-
-
-def simulate_designs(studies: int, seeds: int, rng: np.random.Generator) -> dict[tuple[int, int], list[float]]:
-    """For each design: the highest rates of false verdicts with and without the correction, and the power.
-
-    The highest rates are over all pairs of curves, and all kinds of noise. The power is for two gentle curves without
-    shared noise, with the better method on the side with more values, and then on the other.
+    bias: the mean lead of equal methods.
     """
-    results: dict[tuple[int, int], list[float]] = {design: [0.0] * 4 for design in DESIGNS}
-    for by_seed, by_variant in NOISES:
-        common = by_seed * rng.standard_normal((studies, seeds))
-        sides = {}
-        for index in (0, 1):
-            shared = common + by_variant * rng.standard_normal((studies, seeds))
-            for values, (curve, curvature) in itertools.product({each[index] for each in DESIGNS}, CURVATURES.items()):
-                sides[index, values, curve] = simulate_side(rng, studies, seeds, values, curvature, shared)
-        for design, curves in itertools.product(DESIGNS, itertools.product(CURVATURES, repeat=2)):
-            of, against = (sides[index, design[index], curves[index]] for index in (0, 1))
-            estimate, row = estimate_lead(of, against), results[design]
-            row[0] = max(row[0], measure_verdict_rate(estimate))
-            row[1] = max(row[1], measure_verdict_rate(estimate.unchecked))
-            if curves == ("gentle", "gentle") and not by_seed:
-                row[2:] = [measure_verdict_rate(estimate_lead(of, against, gain)) for gain in (GAIN, -GAIN)]
-    return results
+
+    errors: float
+    bias: float
+    power: float
+
+
+def draw_scores(rng: np.random.Generator, studies: int, seeds: int, values: int, curve: Curve) -> Array:
+    """[studies, values, seeds], with the further values at both ends. The highest true mean is 0."""
+    steps = np.arange(-NUM_FURTHER, values + NUM_FURTHER)
+    if values == 1:
+        peak = np.zeros((studies, 1))
+    elif curve.is_beyond:
+        peak = rng.uniform(values - 0.5, values - 0.5 + NUM_FURTHER, (studies, 1))
+    else:
+        peak = rng.uniform(0.5, values - 1.5, (studies, 1))
+    means = -curve.curvature * (steps - peak) ** 2
+    means += COLLAPSE * curve.collapses - means.max(axis=-1, keepdims=True)
+    shape = studies, len(steps), seeds
+    risks = curve.collapses + curve.collapses_above * (steps > peak.round())
+    return np.asarray(means[..., None] + rng.standard_normal(shape) - COLLAPSE * (rng.random(shape) < risks[..., None]))
+
+
+def train_grid(scores: Array, has_further_values: bool = False) -> Side:
+    trained = scores if has_further_values else scores[:, NUM_FURTHER:-NUM_FURTHER]
+    return choose_value(trained, np.zeros(trained.shape[:2], dtype=bool))
+
+
+def train_search(scores: Array) -> Side:
+    """A variant with one value has no search."""
+    return train_grid(scores) if scores.shape[1] == 1 + 2 * NUM_FURTHER else choose_value(*run_searches(scores))
+
+
+def run_searches(scores: Array) -> tuple[Array, NDArray[np.bool_]]:
+    """The scores with NaN for each trial that its search does not need, and which values it drops."""
+    rows = range(scores.shape[1])
+    listed = rows[NUM_FURTHER:-NUM_FURTHER]
+    neighbours = [[other for other in (row - 1, row + 1) if other in rows] for row in rows]
+    trained, is_dropped = np.full_like(scores, np.nan), np.zeros(scores.shape[:2], dtype=bool)
+    for study, gains in enumerate(scores):
+        race = run_race(gains, listed, neighbours)
+        for row, num_seeds in race.num_seeds.items():
+            trained[study, row, :num_seeds] = gains[row, :num_seeds]
+        is_dropped[study, list(race.dropped)] = True
+    return trained, is_dropped
+
+
+def choose_value(trained: Array, is_dropped: NDArray[np.bool_]) -> Side:
+    best = trained[np.arange(len(trained)), compute_choice_means(trained, is_dropped).argmax(axis=-1)]
+    leads = best[:, None] - trained
+    luck = [estimate_luck(leads[start : start + CHUNK]) for start in range(0, len(leads), CHUNK)]
+    return Side(best, np.concatenate(luck), np.isfinite(trained).sum() / len(trained))
+
+
+def estimate_lead(of: Side, against: Side, gain: float = 0.0, is_corrected: bool = True) -> MeanEstimate:
+    estimate = estimate_mean(of.scores - against.scores + gain)
+    return estimate.without_luck(of.luck - against.luck) if is_corrected else estimate
+
+
+def measure_rates(of: Side, against: Side, *, is_corrected: bool = True) -> Rates:
+    """Each study of `of` meets the next one of `against`, so that both may be the same side."""
+    against = Side(np.roll(against.scores, 1, axis=0), np.roll(against.luck, 1), against.num_trials)
+    equal, better, worse = (estimate_lead(of, against, gain, is_corrected) for gain in (0.0, GAIN, -GAIN))
+    low, high = equal.interval()
+    found = [2 * better.p_value_above() < ALPHA, 2 * worse.p_value_below() < ALPHA]
+    return Rates(float(np.mean((low > 0) | (high < 0))), float(equal.mean.mean()), float(np.mean(found)))
+
+
+class Result(NamedTuple):
+    """One design, with a curve for each side. uncorrected: the grid without the allowance for luck."""
+
+    seeds: int
+    values: tuple[int, int]
+    curves: tuple[str, str]
+    grid: Rates
+    search: Rates
+    uncorrected: Rates
+    trial_share: float
+
+
+def simulate_designs(
+    studies: int, seeds: int, rng: np.random.Generator, designs: Sequence[tuple[int, int]] = DESIGNS
+) -> Iterator[Result]:
+    """All pairs of curves. A method whose best value collapses meets only another such method."""
+    grids, searches = {}, {}
+    for values, name in itertools.product(sorted(set(itertools.chain(*designs))), CURVES):
+        scores = draw_scores(rng, studies, seeds, values, CURVES[name])
+        grids[values, name] = train_grid(scores, CURVES[name].is_beyond and values > 1)
+        searches[values, name] = train_search(scores)
+    for design, curves in itertools.product(designs, itertools.product(CURVES, CURVES)):
+        if CURVES[curves[0]].collapses == CURVES[curves[1]].collapses:
+            grid, search = ([sides[key] for key in zip(design, curves, strict=True)] for sides in (grids, searches))
+            share = sum(side.num_trials for side in search) / sum(side.num_trials for side in grid)
+            rates = measure_rates(*grid), measure_rates(*search), measure_rates(*grid, is_corrected=False)
+            yield Result(seeds, design, curves, *rates, share)
+
+
+def format_errors(results: Sequence[Result]) -> list[str]:
+    """For each number of seeds, the worst of all designs and curves."""
+    rows = [["seeds", "rule", "errors, equal numbers", "errors, unequal numbers", "bias", "power lost"]]
+    for seeds, rule in itertools.product(SEEDS, ("grid", "search", "uncorrected")):
+        own = [(result, getattr(result, rule)) for result in results if result.seeds == seeds]
+        errors = [max(rates.errors for result, rates in own if len(set(result.values)) == size) for size in (1, 2)]
+        bias = max(abs(rates.bias) for result, rates in own if "collapses" not in result.curves)
+        lost = max(result.grid.power - rates.power for result, rates in own)
+        rows.append([str(seeds), rule, *(f"{rate:.1%}" for rate in errors), f"{bias:.2f}", f"{lost:.1%}"])
+    return align_columns(rows, "rlrrrr")
+
+
+def format_power(results: Sequence[Result]) -> list[str]:
+    """For five values, and the same curve on both sides."""
+    rows = [["seeds", "curve", "power, grid", "power, search", "power, uncorrected", "trials of the search"]]
+    for result in results:
+        if result.values == (5, 5) and result.curves[0] == result.curves[1]:
+            shares = result.grid.power, result.search.power, result.uncorrected.power, result.trial_share
+            rows.append([str(result.seeds), result.curves[0], *(f"{share:.0%}" for share in shares)])
+    return align_columns(rows, "rlrrrr")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--studies", type=int, default=10_000)
     studies, rng = parser.parse_args().studies, np.random.default_rng(0)
-    rows = [["seeds", "values", "false verdicts", "uncorrected", "power, first better", "power, second better"]]
-    for seeds in SEEDS:
-        for design, rates in simulate_designs(studies, seeds, rng).items():
-            rows.append([str(seeds), "{} and {}".format(*design), *(f"{rate:.1%}" for rate in rates)])
-    print("\n".join(align_columns(rows, "rrrrrr")))
+    results = [result for seeds in SEEDS for result in simulate_designs(studies, seeds, rng)]
+    print("\n".join([*format_errors(results), "", *format_power(results)]))
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@ from minrl.analysis.claims.verdicts import ClaimFinding
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.conditions import SAME_SETTINGS, Condition, ConditionState, make_acceptable_failure
 from minrl.analysis.compare.estimator import ComparisonMethod
+from minrl.analysis.compare.former_cells import has_tried_cells
 from minrl.analysis.compare.request import ComparisonOptions, ComparisonRequest
 from minrl.analysis.compare.selection import RunSelection, check_comparable_settings, select_compared_runs
 from minrl.analysis.compare.subtract import compute_unit_differences, with_common_endpoint
@@ -71,19 +72,19 @@ class ClaimTester:
             selection = select_compared_runs(runs, selection.of, selection.against)
         test = with_common_endpoint(runs, selection, self._resolve_named_evaluation(test), self.options)
         pairs = compute_unit_differences(runs, selection, test, self.options)
-        if at_best is None or at_best.best is None:
+        if at_best is None or at_best.choices is None:
             return ClaimFinding(test, pairs, ClaimStatus.not_tested)
         pairs = at_best.allow_for_choice(selection, test, pairs)
-        return ClaimFinding(test, pairs, ClaimStatus.not_tested, best_axes=at_best.best.axes)
+        return ClaimFinding(test, pairs, ClaimStatus.not_tested, best_axes=at_best.choices.axes)
 
     def _choose_best_values(self, selection: RunSelection, claim: Claim, test: ComparisonRequest) -> Comparisons | None:
         """The runs that `minrl compare` would use, with the claim's first test as `--metric`.
 
-        None if the test leaves no axis with a best value open.
+        None if the test leaves no axis with a best value open, and no value was removed from a sweep file.
         """
         at = {**test.at, **selection.fixed}
         open_axes = set(self.runs.cached(list_best_axes, partial(list_best_axes, self.runs))) - at.keys()
-        if selection.absent or not (open_axes or BEST in test.at.values()):
+        if selection.absent or not (open_axes or BEST in test.at.values() or has_tried_cells(self.runs)):
             return None
         first = self._resolve_named_evaluation(claim.tests[0])
         is_known = first.endpoint in ENDPOINTS or first.endpoint in self.runs.logged

@@ -3,10 +3,11 @@
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
-from minrl.analysis.compare.best_values import BestValues, extend_axis, is_at_edge
+from minrl.analysis.compare.best_values import BestValues, VariantChoice, extend_axis, is_at_edge
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.axis_rules import is_learning_rate
 from minrl.core.values import format_axis_values, format_scalar, join_truncated
 from minrl.records.plan import EMPTY_PLAN
 
@@ -25,24 +26,43 @@ def format_best_cell(values: Mapping[str, Any]) -> str:
     return " and ".join(format_axis_values(values))
 
 
-def list_best_value_notes(best: BestValues, variants: Collection[str]) -> list[ComparisonNote]:
-    """The notes that all differences at these values share. variants: all compared ones that were trained."""
+def list_choice_notes(best: BestValues, variants: Collection[str], compared: Collection[str]) -> list[ComparisonNote]:
+    """The notes of a difference at these values. variants: all of the study that were trained."""
+    notes = [_note_best_values(best, variants)] if best.axes else []
+    choices = {name: choice for name, choice in best.by_variant.items() if name in compared}
+    return [*notes, *_note_removed_values(choices), *_note_edges(best)]
+
+
+def _note_best_values(best: BestValues, variants: Collection[str]) -> ComparisonNote:
     by_values: dict[str, list[str]] = {}
     for variant, choice in best.by_variant.items():
         is_only_axis = tuple(choice.values) == best.axes
         text = format_best_cell(choice.values) if is_only_axis else " and ".join(format_axis_values(choice.values))
         by_values.setdefault(text, []).append(variant)
-    groups = [f"{text} for {join_truncated(names, _MAX_NAMED)}" for text, names in by_values.items()]
+    groups = [f"{text} for {join_truncated(names, _MAX_NAMED)}" for text, names in by_values.items() if text]
     text = join_truncated(groups, _MAX_NAMED, "; ")
-    if fixed := [name for name in variants if name not in best.by_variant or len(best.by_variant[name].cells) == 1]:
+    searched = {name for name, choice in best.by_variant.items() if len(choice.cells) > 1 or choice.rivals.removed}
+    if fixed := [name for name in variants if name not in searched]:
         text += f". Only one value was tried for {join_truncated(fixed, _MAX_NAMED)}"
-    text += ". The same seeds chose the values and tested them, and p allows for that"
-    label = f"best {name_axes(best.axes)} by {best.endpoint.label}"
-    return [ComparisonNote(NoteKind.best_values, variants, text, label), *_note_edges(best)]
+    text += ". The same seeds chose the values and tested them, so the luck in this choice is subtracted"
+    return ComparisonNote(NoteKind.best_values, variants, text, f"best {name_axes(best.axes)} by {best.endpoint.label}")
+
+
+def _note_removed_values(choices: Mapping[str, VariantChoice]) -> Iterator[ComparisonNote]:
+    for variant, choice in choices.items():
+        if removed := choice.rivals.removed:
+            better = choice.rivals.find_better_removed_value()
+            names = [" with ".join(format_axis_values(dict(value.first.values))) for value in removed]
+            if better is not None:
+                names[removed.index(better)] += " (better)"
+            text = f"{join_truncated(names, _MAX_NAMED)} for {variant}"
+            yield ComparisonNote(NoteKind.removed_values, [variant], text, "tried earlier, and counted as searched")
 
 
 def _note_edges(best: BestValues) -> Iterator[ComparisonNote]:
-    for axis in best.axes:
+    """A learning rate keeps its note if the other values are removed."""
+    rates = (axis for choice in best.by_variant.values() for axis in choice.ever_tried if is_learning_rate(axis))
+    for axis in dict.fromkeys([*best.axes, *rates]):
         if at_edge := _list_variants_at_edge(best, axis):
             text = f"a better {name_axes([axis])} for {join_truncated(at_edge, _MAX_NAMED)} may lie beyond it"
             yield ComparisonNote(NoteKind.edge, at_edge, text, "best value at the edge of the axis")
@@ -52,7 +72,9 @@ def _list_variants_at_edge(best: BestValues, axis: str) -> list[str]:
     return [
         variant
         for variant, choice in best.by_variant.items()
-        if axis in choice.values and is_at_edge(choice.tried[axis], choice.values[axis])
+        if axis in choice.kept
+        and is_at_edge(choice.ever_tried[axis], choice.kept[axis])
+        and choice.rivals.find_better_removed_value() is None
     ]
 
 
@@ -70,8 +92,8 @@ def advise_wider_axes(best: BestValues, runs: Runs) -> str | None:
             by_place.setdefault(f"axes.{variant}" if is_own else "axes", []).append(variant)
         for place, variants in by_place.items():
             choices = [best.by_variant[variant] for variant in variants]
-            tried = sorted({value for choice in choices for value in choice.tried[axis]})
-            wider = extend_axis(axis, tried, [choice.values[axis] for choice in choices])
+            tried = sorted({value for choice in choices for value in choice.ever_tried[axis]})
+            wider = extend_axis(axis, tried, [choice.kept[axis] for choice in choices])
             if added := [format_scalar(value) for value in wider if value not in tried]:
                 line = f"under {place}, write {axis}: [{', '.join(map(format_scalar, wider))}]"
                 lines.append(line if has_file else f"also train at {axis} = {' and '.join(added)}")

@@ -1,5 +1,7 @@
 """Writes the score of each variant by the values of its axes, and compares the variants at their best values."""
 
+from collections.abc import Mapping
+
 from minrl.analysis.compare.baseline_table import EndpointColumn
 from minrl.analysis.compare.best_value_notes import advise_wider_axes, format_best_cell, name_axes
 from minrl.analysis.compare.best_values import BestValues, Cell
@@ -17,8 +19,10 @@ from minrl.analysis.runs.axis_rules import are_numbers
 from minrl.core.text_table import align_columns
 from minrl.core.values import format_axis_values
 
+_CHOICE_NOTES = (NoteKind.best_values, NoteKind.removed_values, NoteKind.edge)
 _MAX_COLUMNS = 9  # values. The figure `sensitivity` shows more
 _MAX_ROWS = 20
+_EMPTY = "", ""  # the score and the mark of a cell without runs
 
 
 def format_best_values(comparisons: Comparisons, main: EndpointColumn) -> list[str]:
@@ -37,7 +41,7 @@ def format_best_values(comparisons: Comparisons, main: EndpointColumn) -> list[s
     if at_best.best.endpoint == ranked[0].difference.definition:
         tables.append(_format_scores(at_best.best, ranked[0].difference))
     if at_best is not comparisons:
-        notes = [note for note in ranked[0].difference.notes if note.kind in (NoteKind.best_values, NoteKind.edge)]
+        notes = [note for note in ranked[0].difference.notes if note.kind in _CHOICE_NOTES]
         advice = advise_wider_axes(at_best.best, at_best.runs)
         tables.append(
             [
@@ -54,23 +58,34 @@ def _format_scores(best: BestValues, difference: PairedDifference) -> list[str]:
     first = best.axes[0]
     values = list(dict.fromkeys(value for choice in best.by_variant.values() for value in choice.tried.get(first, ())))
     values = sorted(values) if are_numbers(values) else values
-    scores: dict[str, dict[Cell, str]] = {}
+    scores: dict[str, dict[Cell, tuple[str, str]]] = {}
+    most = max((count for choice in best.by_variant.values() for count in choice.counts.values()), default=0)
     for variant, choice in best.by_variant.items():
         for cell, mean in choice.means.items():
             others = {axis: value for axis, value in cell if axis != first}
             column = tuple(pair for pair in cell if pair[0] == first)
             text = format_in_points(difference, mean, "")
             row = scores.setdefault(", ".join([variant, *format_axis_values(others)]), {})
-            row[column] = f"[{text}]" if cell == choice.best else f"{text} "
+            mark = f" ({choice.counts[cell]})" if choice.counts[cell] < most else ""
+            row[column] = f"[{text}]" if cell == choice.best else f"{text} ", mark
     if len(values) > _MAX_COLUMNS or not 0 < len(scores) <= _MAX_ROWS:
         return []
     headings: dict[Cell, str] = {((first, value),): f"{format_best_cell({first: value})} " for value in values}
     if any(() in row for row in scores.values()):
         headings[()] = "not used "
-    rows = [[name, *(row.get(column, "") for column in headings)] for name, row in scores.items()]
+    widths = {column: max(len(row.get(column, _EMPTY)[1]) for row in scores.values()) for column in headings}
+
+    def format_row(row: Mapping[Cell, tuple[str, str]]) -> list[str]:
+        cells = [(*row.get(column, _EMPTY), width) for column, width in widths.items()]
+        return [text + mark.ljust(width) for text, mark, width in cells]
+
+    rows = [["", *format_row({column: (text, "") for column, text in headings.items()})]]
+    rows += [[name, *format_row(row)] for name, row in scores.items()]
     unit = "" if percentage_point_size(difference) is None else " (%)"
     title = f"Mean {best.endpoint.label}{unit} by {name_axes([first])}; the best is in brackets"
-    return [title, *align_columns([["", *headings.values()], *rows], "l" + "r" * len(headings))]
+    if any(widths.values()):
+        title += f"; (n) marks a mean of only n of the {most} seeds"
+    return [title, *align_columns(rows, "l" + "r" * len(headings))]
 
 
 def _format_differences(ranked: list[AdjustedDifference]) -> list[str]:

@@ -6,40 +6,38 @@ then takes one noisy choice for the method. `analysis.statistics.best_of` allows
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import chain
 from statistics import fmean
 from typing import Any
 
 import numpy as np
 
-from minrl.analysis.compare.selection import select_compared_runs
+from minrl.analysis.compare.rivals import Rivals, Scores, Unit, find_removed_values, tabulate_runs
+from minrl.analysis.compare.selection import SelectedRun, select_compared_runs
 from minrl.analysis.measures.endpoints import Endpoint
 from minrl.analysis.measures.headlines import infer_better_direction
-from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.runs.axis_rules import BEST, are_numbers, is_learning_rate
 from minrl.analysis.runs.frames import format_setting_value, list_used_axis_values
+from minrl.analysis.runs.searches import list_dropped_values
 from minrl.analysis.runs.slices import keep_runs_without_axes
-from minrl.analysis.statistics.best_of import estimate_choice_bias
-from minrl.analysis.statistics.means import MIN_UNITS, Array, as_float
+from minrl.analysis.statistics.best_of import compute_choice_means
 
 Cell = tuple[tuple[str, Any], ...]  # the value of each axis that a run uses
-Unit = tuple[int, int]  # base model and seed
 
 
 @dataclass(frozen=True)
 class VariantChoice:
     """The values of the axes at which one variant was trained, and the best of them.
 
-    means: the mean of the endpoint in each cell that has one.
-    rivals: the cells that had enough runs to compete, each with the ids of its runs in each unit.
-    gains: by run id, the endpoint with the sign that makes more better.
+    means, counts: the mean of the endpoint over all runs of each cell that has one, and the number of their units.
     """
 
     best: Cell
     cells: tuple[Cell, ...]
     means: Mapping[Cell, float]
-    rivals: Mapping[Cell, Mapping[Unit, Sequence[str]]]
-    gains: Mapping[str, float]
+    counts: Mapping[Cell, int]
+    rivals: Rivals
 
     @property
     def values(self) -> dict[str, Any]:
@@ -49,48 +47,71 @@ class VariantChoice:
     @property
     def tried(self) -> dict[str, list[Any]]:
         """All values of each axis. Numbers are sorted."""
-        return _list_tried_values(self.cells)
+        return list_tried_values(self.cells)
 
-    def estimate_bias(self, by_run: Mapping[str, float]) -> float:
-        """How much the choice overstates the mean of these values, which may be of another endpoint."""
-        if len(self.rivals) < 2:
-            return 0.0
-        return as_float(estimate_choice_bias(_tabulate(self.rivals, self.gains), _tabulate(self.rivals, by_run)))
+    @property
+    def kept(self) -> dict[str, Any]:
+        """`values`, with the present value of each setting that had others before."""
+        return {name: value for removed in self.rivals.removed for name, value in removed.first.present} | self.values
+
+    @property
+    def ever_tried(self) -> dict[str, list[Any]]:
+        """`tried`, with the settings and values that were removed from the sweep file."""
+        removed = [value.first for value in self.rivals.removed]
+        return list_tried_values([*self.cells, *(values for cell in removed for values in (cell.values, cell.present))])
 
 
 @dataclass(frozen=True)
 class BestValues:
-    """The best values of these axes by one endpoint. Variants that use none of the axes are not in `by_variant`."""
+    """The best values of these axes by one endpoint.
+
+    by_variant: the variants that use one of the axes, or that had other values in an earlier version of their file.
+    """
 
     axes: tuple[str, ...]
     endpoint: Endpoint
     by_variant: Mapping[str, VariantChoice]
 
 
-def choose_best_values(runs: Runs, axes: Sequence[str], get_endpoint: Callable[[str], Endpoint]) -> BestValues:
+def choose_best_values(runs: Runs, axes: Sequence[str], measure: Callable[[str], Scores]) -> BestValues:
     """The cell of each variant with the best mean over its seeds and the other axes.
 
-    get_endpoint: gives a variant's endpoint, which must have a better direction.
+    measure: gives the scores for a variant, whose endpoint must have a better direction.
     """
     cell_by_run = dict(zip(runs.read_column("run_id"), _list_cells(runs, axes), strict=True))
-    by_variant, endpoints = {}, []
+    by_variant = {}
     for variant in dict.fromkeys(runs.read_column("variant")):
         selected = select_compared_runs(runs, [variant], ()).runs
-        cells = tuple(dict.fromkeys(cell_by_run[run.run_id] for run in selected))
-        if cells == ((),) or all(run.run_id.endswith(UNTRAINED_SUFFIX) for run in selected):
-            continue
-        endpoints.append(get_endpoint(variant))
-        gains = measure_gains(runs, endpoints[-1])
-        measured: dict[Cell, dict[Unit, list[str]]] = {}
-        for run in selected:
-            if run.has_ended and np.isfinite(gains[run.run_id]):
-                measured.setdefault(cell_by_run[run.run_id], {}).setdefault(run.place.unit, []).append(run.run_id)
-        rivals = _select_rivals(measured)
-        best = find_best_cell(_average_cells(rivals, gains) or dict.fromkeys(cells, 0.0), _list_tried_values(cells))
-        direction = infer_better_direction(endpoints[-1])
-        means = {cell: direction * mean for cell, mean in _average_cells(measured | rivals, gains).items()}
-        by_variant[variant] = VariantChoice(best, cells, means, rivals, gains)
-    return BestValues(tuple(axes), endpoints[0] if endpoints else get_endpoint(runs.variants[0]), by_variant)
+        if not all(run.run_id.endswith(UNTRAINED_SUFFIX) for run in selected):
+            choice = _choose_cell(runs, axes, {run: cell_by_run[run.run_id] for run in selected}, measure(variant))
+            if choice.cells != ((),) or choice.rivals.removed:
+                by_variant[variant] = choice
+    scores = next((choice.rivals.deciding for choice in by_variant.values()), None) or measure(runs.variants[0])
+    return BestValues(tuple(axes), scores.endpoint, by_variant)
+
+
+def _choose_cell(
+    runs: Runs, axes: Sequence[str], selected: Mapping[SelectedRun, Cell], scores: Scores
+) -> VariantChoice:
+    measured: dict[Cell, dict[Unit, list[str]]] = {cell: {} for cell in selected.values()}
+    for run, cell in selected.items():
+        if run.has_ended and np.isfinite(scores.by_run[run.run_id]):
+            measured[cell].setdefault(run.place.unit, []).append(run.run_id)
+    cells, variant = tuple(measured), next(iter(selected)).variant
+    table = tabulate_runs(measured.values(), scores.by_run, sorted(set().union(*measured.values())))
+    dropped = [value["values"] for value in list_dropped_values(runs) if value["variant"] == variant]
+    is_dropped = [any(_has_values(cell, values) for values in dropped) for cell in cells]
+    gains = compute_choice_means(infer_better_direction(scores.endpoint) * table, np.array(is_dropped))
+    best = find_best_cell(dict(zip(cells, gains.tolist(), strict=True)), list_tried_values(cells))
+    removed = find_removed_values(runs, [run for run, cell in selected.items() if cell == best], axes)
+    rivals = Rivals(measured[best], [measured[cell] for cell in cells if cell != best], removed, scores)
+    ids = {cell: list(chain(*by_unit.values())) for cell, by_unit in measured.items() if by_unit}
+    means = {cell: fmean(scores.by_run[run] for run in ids[cell]) for cell in ids}
+    return VariantChoice(best, cells, means, {cell: len(measured[cell]) for cell in ids}, rivals)
+
+
+def _has_values(cell: Cell, values: Mapping[str, Any]) -> bool:
+    return set(_format_cell(values)) <= set(_format_cell(dict(cell)))
 
 
 def find_best_cell(gains: Mapping[Cell, float], tried: Mapping[str, Sequence[Any]]) -> Cell:
@@ -153,46 +174,8 @@ def _format_cell(values: Mapping[str, Any]) -> list[str]:
     return [f"{axis}={format_setting_value(value)}" for axis, value in values.items()]
 
 
-def _list_tried_values(cells: Sequence[Cell]) -> dict[str, list[Any]]:
+def list_tried_values(cells: Sequence[Cell]) -> dict[str, list[Any]]:
     by_axis: dict[str, dict[Any, None]] = {}
     for axis, value in (pair for cell in cells for pair in cell):
         by_axis.setdefault(axis, {})[value] = None
     return {axis: sorted(values) if are_numbers(list(values)) else list(values) for axis, values in by_axis.items()}
-
-
-def measure_gains(runs: Runs, endpoint: Endpoint) -> dict[str, float]:
-    """The endpoint by run id, with the sign that makes more better.
-
-    A run that has diverged or was stopped has the worst value, so that no cell wins by its surviving runs.
-    """
-    histories = RunHistories(runs, after_stop="zero")
-    gains = infer_better_direction(endpoint) * histories.values(endpoint)
-    if np.isfinite(gains).any():
-        gains[~np.isfinite(gains) & histories.ended_early.to_numpy()] = min(0.0, np.nanmin(gains))
-    return dict(zip(histories.run_ids, gains.tolist(), strict=True))
-
-
-def _select_rivals(measured: Mapping[Cell, dict[Unit, list[str]]]) -> dict[Cell, dict[Unit, list[str]]]:
-    """The cells with enough units for a test, or else with the most. They keep only shared units, if these suffice."""
-    needed = min(MIN_UNITS, max(map(len, measured.values()), default=0))
-    rivals = {cell: by_unit for cell, by_unit in measured.items() if len(by_unit) >= needed}
-    shared = [unit for unit in next(iter(rivals.values()), {}) if all(unit in by_unit for by_unit in rivals.values())]
-    if len(shared) < needed:
-        return rivals
-    return {cell: {unit: by_unit[unit] for unit in shared} for cell, by_unit in rivals.items()}
-
-
-def _average_cells(
-    cells: Mapping[Cell, Mapping[Unit, Sequence[str]]], by_run: Mapping[str, float]
-) -> dict[Cell, float]:
-    return {cell: float(np.nanmean(row)) for cell, row in zip(cells, _tabulate(cells, by_run), strict=True)}
-
-
-def _tabulate(cells: Mapping[Cell, Mapping[Unit, Sequence[str]]], by_run: Mapping[str, float]) -> Array:
-    """The mean of each unit's runs [cells, units]; NaN without one."""
-    units = sorted({unit for by_unit in cells.values() for unit in by_unit})
-    rows = [
-        [fmean(by_run[run] for run in by_unit[unit]) if unit in by_unit else np.nan for unit in units]
-        for by_unit in cells.values()
-    ]
-    return np.array(rows, dtype=float)

@@ -5,7 +5,7 @@
 
 The selection has the one rule for pairs. Runs that it does not select have no influence. A test of a mean over an axis
 must withstand a reversal along it (`reversals`). Along a learning rate, each variant keeps only the runs of its best
-value, and a test must withstand the luck in this choice (`best_values`).
+value (`best_values`), and the luck in this choice is subtracted (`choice_effects`).
 """
 
 from __future__ import annotations
@@ -21,19 +21,21 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.compare.best_value_notes import list_best_value_notes, name_axes
+from minrl.analysis.compare.best_value_notes import list_choice_notes, name_axes
 from minrl.analysis.compare.best_values import BestValues, choose_best_values, keep_best_runs
+from minrl.analysis.compare.choice_effects import add_choice_effects
 from minrl.analysis.compare.conditions import make_settings_failure
 from minrl.analysis.compare.difference import PairedDifference, estimate_difference
-from minrl.analysis.compare.difference_checks import make_shifted_case
-from minrl.analysis.compare.estimator import ComparisonMethod, Doubt, get_planned_looks
+from minrl.analysis.compare.estimator import ComparisonMethod, get_planned_looks
+from minrl.analysis.compare.former_cells import has_tried_cells
 from minrl.analysis.compare.interval_width import WidthAnalyzer, WidthBreakdown
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.over_problems import ProblemIntervalEstimator
 from minrl.analysis.compare.request import ComparisonOptions, ComparisonRequest, HypothesisKind
+from minrl.analysis.compare.rivals import Scores, measure_scores
 from minrl.analysis.compare.selection import RunSelection, check_comparable_settings, select_compared_runs
 from minrl.analysis.compare.subtract import compute_unit_differences, with_common_endpoint
-from minrl.analysis.compare.unit_differences import UnitDifferences, average_side
+from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.benchmarks import (
     BENCHMARK_MEAN,
     define_benchmark_mean,
@@ -80,9 +82,9 @@ from minrl.analysis.runs.axis_rules import list_best_axes, list_tunable_axes
 from minrl.analysis.runs.comparability import list_varied_settings
 from minrl.analysis.runs.in_progress import select_finished_results
 from minrl.analysis.runs.pool import pool_sweeps
+from minrl.analysis.runs.searches import list_searches
 from minrl.analysis.runs.tuning import has_tuning_runs, list_tuned_variants, reject_tuning_runs
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT, add_untrained_variant
-from minrl.analysis.statistics.means import TIE_TOLERANCE
 from minrl.core.errors import ConfigError, did_you_mean
 
 __all__ = ["Comparisons", "NoPairError", "PairedDifference", "compare_variants"]
@@ -136,6 +138,7 @@ class Comparisons:
     """Compares any variants of the same runs. It pools the runs once, and computes each difference once.
 
     best: the best values of the axes in `list_best_axes`; None without such axes. `runs` has only their runs.
+    choices: the same, but also without such axes if values were removed from a sweep file.
     """
 
     def __init__(
@@ -189,8 +192,9 @@ class Comparisons:
         self._all_runs = runs
         self._keep_best_values(list_best_axes(runs))
 
-    def _use_runs(self, runs: Runs, best: BestValues | None = None) -> None:
-        self.runs, self.best = runs, best
+    def _use_runs(self, runs: Runs, choices: BestValues | None = None) -> None:
+        self.runs, self.choices = runs, choices
+        self.best = choices if choices is not None and choices.axes else None
         self.histories = RunHistories(runs)
         self.collapses = CollapseDetector(self.histories)
         self._by_problem = ProblemIntervalEstimator(self.sources, self.histories)
@@ -200,30 +204,38 @@ class Comparisons:
     def _keep_best_values(self, axes: tuple[str, ...]) -> None:
         """Runs of `minrl tune` are never tested, and are shown at all values."""
         runs = self.runs
-        if not axes or has_tuning_runs(runs) or (endpoint := self.choose_deciding_endpoint()) is None:
+        if not (axes or has_tried_cells(runs)) or has_tuning_runs(runs):
+            return
+        if (endpoint := self.choose_deciding_endpoint()) is None:
             return
 
-        def select() -> tuple[Runs, BestValues]:
-            best = choose_best_values(runs, axes, partial(self._get_variant_endpoint, endpoint))
-            return keep_best_runs(runs, best), best
+        def select() -> tuple[Runs | None, BestValues]:
+            best = choose_best_values(runs, axes, partial(self._measure_scores, endpoint))
+            return keep_best_runs(runs, best) if axes else None, best
 
-        self._use_runs(*runs.cached((BestValues, axes, endpoint, self.budget), select))
+        kept, best = runs.cached((BestValues, axes, endpoint, self.budget), select)
+        self._use_runs(kept or runs, best)
 
     def choose_deciding_endpoint(self) -> str | None:
         """The endpoint by which best values are chosen; None if the runs have none with a better direction."""
         named = [] if self._choose_by is None else [self._choose_by]
+        named += [search["by"] for search in list_searches(self.runs) if search["by"] is not None]
         candidates = map(self.resolve_endpoint, [*named, *choose_headline_endpoints(self.runs)[:1]])
         return next((name for name in candidates if infer_better_direction(self.get_endpoint_definition(name))), None)
 
     def _get_variant_endpoint(self, endpoint: str, variant: str) -> Endpoint:
         return self.get_endpoint_definition(self.resolve_endpoint(self.resolve_endpoint(endpoint), variant))
 
+    def _measure_scores(self, endpoint: str, variant: str) -> Scores:
+        name = self.resolve_endpoint(self.resolve_endpoint(endpoint), variant)
+        return measure_scores(self.runs, name, self.get_endpoint_definition(name))
+
     def find_best_values(self, axes: Sequence[str]) -> BestValues | None:
         """Each variant's best values of these axes, among all of its runs; None without a deciding endpoint."""
         everything = self.at_all_values()
         if (endpoint := everything.choose_deciding_endpoint()) is None:
             return None
-        return choose_best_values(everything.runs, axes, partial(everything._get_variant_endpoint, endpoint))
+        return choose_best_values(everything.runs, axes, partial(everything._measure_scores, endpoint))
 
     def at_all_values(self) -> Comparisons:
         """The same study with the runs at all values of its axes. A difference is then their mean."""
@@ -448,24 +460,16 @@ class Comparisons:
     def allow_for_choice(
         self, selection: RunSelection, request: ComparisonRequest, values: UnitDifferences
     ) -> UnitDifferences:
-        """Adds the notes on best values, and the case in which neither side has had luck in their choice."""
-        if self.best is None or not values.n:
+        """Adds the luck in the choice of each variant's values, and the notes on these."""
+        if self.choices is None or not values.n:
             return values
-        histories = RunHistories(self._all_runs, after_stop="zero")
-        by_run = histories.measure(request.of_one_run)
-        if request.measured.unit == LOG_RATIO:
-            by_run = by_run.where(by_run > 0).map(np.log)
-        choices, scores = self.best.by_variant, {str(run_id): score for run_id, score in by_run.items()}
-        of, against = (
-            average_side([choices[name].estimate_bias(scores) if name in choices else 0.0 for name in side], weights)
-            for side, weights in zip((selection.of, selection.against), request.side_weights, strict=True)
-        )
         # The step at which two curves cross has no value for one side.
-        has_luck = abs(against - of) > TIE_TOLERANCE and request.measured.unit == request.of_one_run.unit
-        cases = [make_shifted_case(values, against - of, Doubt.best_value)] if has_luck else []
+        if request.measured.unit == request.of_one_run.unit:
+            scores = measure_scores(self._all_runs, request.endpoint, request.of_one_run)
+            values = add_choice_effects(values, self.choices, selection, scores, request.share)
         untrained = (UNTRAINED_VARIANT, find_untrained_variant(self.runs))
-        notes = list_best_value_notes(self.best, [name for name in self.runs.variants if name not in untrained])
-        return replace(values, alternatives=(*values.alternatives, *cases), remarks=(*values.remarks, *notes))
+        trained = [name for name in self.runs.variants if name not in untrained]
+        return replace(values, remarks=(*values.remarks, *list_choice_notes(self.choices, trained, selection.variants)))
 
     def _describe_chosen_values(self, variants: Collection[str]) -> str:
         """`PairedDifference.holds_at` for these variants."""

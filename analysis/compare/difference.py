@@ -75,6 +75,7 @@ class _Effect:
     low: float
     high: float
     ratio: GeometricMeanRatio | None = None
+    luck: float = 0.0
     worst: float = nan
     repeat_range: float = nan
     repeated: str | None = None
@@ -132,7 +133,7 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
         (0.015, 0.055, 10)
 
     Attributes:
-        effect: The mean of `of` minus `against`.
+        effect: The mean of `of` minus `against`, without `luck`.
         low: The lower end of the two-sided 95% t interval.
         high: The upper end of that interval.
         p: The two-sided p-value, not corrected for other comparisons. Failed runs count against the difference, so p
@@ -151,6 +152,7 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
             Empty if they were not.
         ratio: The ratio's ``value``, ``low`` and ``high``, for KL and endpoints such as length_ratio. `p` then belongs
             to the ratio.
+        luck: How much the choice of best values has raised the measured difference, in `unit`. 0 without a choice.
         worst: The effect on an accuracy or a reward if failed runs of `of` count as 0. NaN if nothing changes.
         repeat_range: For the method "repeats", the difference within which 95% of a variant's repeats stay.
         repeated: The variant that `repeat_range` describes.
@@ -388,6 +390,7 @@ def estimate_difference(
         low=test.low,
         high=test.high,
         ratio=ratio,
+        luck=values.luck,
         worst=_find_worst_case_effect(endpoint, estimated),
         repeat_range=repeat_range,
         repeated=repeated,

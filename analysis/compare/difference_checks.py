@@ -13,7 +13,7 @@ from minrl.analysis.compare.compared_sides import ComparedSides
 from minrl.analysis.compare.compared_steps import find_cutoff_step, note_step_differences
 from minrl.analysis.compare.conditions import Condition, merge_failed_conditions
 from minrl.analysis.compare.cost_ratio import measure_cost_ratio, note_large_cost
-from minrl.analysis.compare.earlier_looks import count_units_at_looks, note_earlier_looks
+from minrl.analysis.compare.earlier_looks import find_earlier_looks, note_earlier_looks
 from minrl.analysis.compare.estimator import (
     Doubt,
     SensitivityCase,
@@ -140,7 +140,7 @@ class _DifferenceChecker:
         self._sign_change = self._find_sign_change()
         self._until = find_cutoff_step(compared, self._trained)
         self._cost = measure_cost_ratio(runs, self._until)
-        self._looks = count_units_at_looks(compared.histories.runs, sides, is_paired=values.samples is None)
+        self._looks = find_earlier_looks(compared.histories.runs, sides, is_paired=values.samples is None)
 
     def check(self, sparse_failure: Condition | None) -> UnitDifferences:
         """The differences with the results of all checks."""
@@ -154,7 +154,7 @@ class _DifferenceChecker:
         return replace(
             self._values,
             conditions=tuple(condition.accepting() for condition in checked) if compared.options.accept else checked,
-            looks_taken=self._looks,
+            earlier_looks=self._looks,
             alternatives=(*self._values.alternatives, *self._list_cases()),
             remarks=(*training_notes, *origin_notes, *self._list_remarks()),
             until=self._until,

@@ -102,7 +102,7 @@ class Doubt(StrEnum):
     problems = "problems that only some runs have"
     before_training = "a difference before training"
     reversal = "the value of an axis"
-    best_value = "luck in the choice of the best value"
+    removed_value = "a better value that was removed"
     no_lead = "a lead that is not shown"
 
     @property
@@ -116,7 +116,7 @@ class Doubt(StrEnum):
             Doubt.problems: "evaluate all runs on all problems",
             Doubt.before_training: "use the same base model, task, sampler and engine for both",
             Doubt.reversal: "compare at each value, with --at",
-            Doubt.best_value: "add seeds, or test these values on new seeds",
+            Doubt.removed_value: "put it back into the sweep file, or hold the setting with --at",
             Doubt.no_lead: "a share needs a lead, so train longer or use more seeds",
         }[self]
 

@@ -122,6 +122,7 @@ def difference_to_json(comparisons: Comparisons, difference: PairedDifference) -
         "unit": difference.unit,
         "method": str(difference.method) if difference.n else None,
         **_estimate_to_json(difference),
+        "luck": difference.luck,
         "p": difference.p if difference.is_tested else None,
         "n_of": difference.counts[0],
         "n_against": difference.counts[1],

@@ -21,7 +21,7 @@ class NoteKind(StrEnum):
     no_interval = auto()  # why two single runs have no interval over problems
     assumed = auto()  # how minrl has read a setting whose name has several meanings
     replaced_rewards = auto()  # a reward function's scores replaced a method's own rewards
-    earlier_looks = auto()  # seeds were added after a verdict, and p is corrected for that
+    earlier_looks = auto()  # seeds or steps were added after a verdict, and p is corrected for that
     guessed_verdicts = auto()  # it is unknown which scores of a reward are right answers
     other_origin = auto()  # the runs had other GPUs, the seeds had other files, or a record of these is lost
     other_data = auto()  # a variant trains on more or other data
@@ -32,6 +32,7 @@ class NoteKind(StrEnum):
     cost = auto()  # one side has spent much more
     reversal = auto()  # at a value of an axis, the difference is significantly opposite to its mean
     best_values = auto()  # each variant is compared at its best value of an axis
+    removed_values = auto()  # a variant was also trained at values that its sweep file no longer has
     edge = auto()  # a best value is the lowest or the highest that was tried
     uneven = auto()  # the difference varies along an axis, and may be opposite at a value
 

@@ -9,6 +9,7 @@ import numpy as np
 
 from minrl.analysis.compare.conditions import Condition, ConditionState, merge_failed_conditions
 from minrl.analysis.compare.cost_ratio import CostRatio
+from minrl.analysis.compare.earlier_looks import EarlierLooks
 from minrl.analysis.compare.estimator import (
     ComparisonMethod,
     Doubt,
@@ -54,7 +55,8 @@ class UnitDifferences:
     cost: at equal steps, what `of` has spent compared with `against`.
     shared_variance: that of an error which all units have in common.
     share_ends: for a share, the same comparison with the shares 0 and 1.
-    looks_taken: the number of units at each verdict so far, if seeds were added after one.
+    earlier_looks: the earlier verdicts on the same variants.
+    luck: the part of the mean that is due to the choice of best values. Estimates do not have it.
     """
 
     values: Array
@@ -76,7 +78,8 @@ class UnitDifferences:
     cost: CostRatio | None = None
     shared_variance: float = 0.0
     share_ends: tuple[UnitDifferences, ...] = ()
-    looks_taken: tuple[int, ...] = ()
+    earlier_looks: EarlierLooks = field(default_factory=EarlierLooks)
+    luck: float = 0.0
 
     @property
     def method(self) -> ComparisonMethod:
@@ -127,13 +130,15 @@ class UnitDifferences:
 
     def estimate(self, looks: PlannedLooks, about: InferenceScope | None = None) -> MeanEstimate:
         """The mean of at least one difference. `about` is for pairs, and defaults to what their design allows."""
-        looks = replace(looks, taken=self.looks_taken)
+        looks = replace(looks, taken=self.earlier_looks.sizes, num_lengths=1 + len(self.earlier_looks.lengths))
 
         def estimate_case(case: UnitDifferences | SensitivityCase) -> MeanEstimate:
             if case.samples is not None:
-                return case.samples.estimate(looks).with_shared_variance(self.shared_variance)
-            paired = estimate_mean(case.values, case.bases, about or choose_inference_scope(case.bases), looks)
-            return paired.with_resolution(self.resolution).with_shared_variance(self.shared_variance)
+                measured = case.samples.estimate(looks)
+            else:
+                paired = estimate_mean(case.values, case.bases, about or choose_inference_scope(case.bases), looks)
+                measured = paired.with_resolution(self.resolution)
+            return measured.with_shared_variance(self.shared_variance).without_luck(self.luck)
 
         checks = [
             SensitivityCheck(case.doubt, estimate_case(case), case.above, case.below, case.is_for_sign)

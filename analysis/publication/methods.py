@@ -9,6 +9,7 @@ import pandas as pd
 
 from minrl.analysis.compare import run_usage
 from minrl.analysis.compare.baseline_table import EndpointColumn
+from minrl.analysis.compare.best_values import VariantChoice
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference
 from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.compare.notes import RUN_NOTE_KINDS, ComparisonNote, NoteKind, exclude_note_kinds
@@ -28,8 +29,10 @@ from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges, has_base_model_per_seed, list_base_seeds
 from minrl.analysis.runs.resolved_sources import list_stored_import_warnings
 from minrl.analysis.runs.scoring import describe_scored_sample
+from minrl.analysis.runs.searches import list_dropped_values
 from minrl.analysis.runs.tuning import TUNED_VERDICT_LIMIT, list_tuned_variants
 from minrl.analysis.statistics.means import MIN_BASES_FOR_RECIPE, MIN_UNITS
+from minrl.analysis.statistics.race import FIRST_SEEDS, MAX_STANDARD_ERRORS
 from minrl.core import keys
 from minrl.core.values import pluralize
 from minrl.records.plan import EMPTY_PLAN
@@ -319,18 +322,27 @@ def _list_tuning_records(results: PublicationResults) -> list[tuple[Mapping[str,
 
 def _describe_best_values(results: PublicationResults) -> Iterator[str]:
     """The values that each variant was trained at. The notes of the differences name the best ones."""
-    by_grid: dict[str, list[str]] = {}
-    for variant, tried in _list_searched_values(results).items():
-        by_grid.setdefault(_format_search_space(tried), []).append(variant)
-    for grid, variants in by_grid.items():
-        yield f"For {_join_variant_names(results, variants)}, we tuned {grid}, and report the best value."
+    by_text: dict[str, list[str]] = {}
+    for variant, choice in _list_searched_variants(results).items():
+        tried = {name: values for name, values in choice.ever_tried.items() if len(values) > 1}
+        reported = "the best value"
+        if choice.rivals.removed:  # the user has chosen
+            reported = " and ".join(f"{name} = {format_setting_value(choice.kept.get(name))}" for name in tried)
+        by_text.setdefault(f"we tuned {_format_search_space(tried)}, and report {reported}", []).append(variant)
+    for text, variants in by_text.items():
+        yield f"For {_join_variant_names(results, variants)}, {text}."
+    if list_dropped_values(results.comparisons.runs):
+        yield (
+            f"After {FIRST_SEEDS} seeds, a value got no further ones once it trailed the best by more than "
+            f"{MAX_STANDARD_ERRORS} standard errors. Neither did a value that diverged."
+        )
 
 
-def _list_searched_values(results: PublicationResults) -> dict[str, dict[str, list[Any]]]:
-    """The values of the axes among which each compared variant has its best."""
-    best = results.comparisons.best
+def _list_searched_variants(results: PublicationResults) -> dict[str, VariantChoice]:
+    """The compared variants that were trained at several values, also in earlier versions of their sweep file."""
+    best = results.comparisons.choices
     choices = best.by_variant.items() if best else ()
-    return {variant: choice.tried for variant, choice in choices if len(choice.cells) > 1}
+    return {variant: choice for variant, choice in choices if len(choice.cells) > 1 or choice.rivals.removed}
 
 
 def _format_search_space(over: Mapping[str, Sequence[Any]]) -> str:
@@ -458,7 +470,7 @@ def _describe_unrecorded_details(results: PublicationResults) -> Iterator[str]:
         scope = f" for {_join_variant_names(results, others['variant'])}" if len(others) and len(standard_runs) else ""
         yield f"Not recorded by minrl{scope}: {join_with_conjunction(missing)}."
     tuned = {variant for _, part in _list_tuning_records(results) for variant in part["variant"]}
-    tuned.update(_list_searched_values(results))
+    tuned.update(_list_searched_variants(results))
     if untuned := set(table["variant"]) - tuned:
         scope = f" for {_join_variant_names(results, untuned)}" if tuned else ""
         yield f"No tuning of hyperparameters is recorded{scope}."

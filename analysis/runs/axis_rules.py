@@ -60,13 +60,21 @@ def _plans_different_values(runs: Runs, axis: str) -> bool:
     return False
 
 
+def is_tunable_setting(name: str, values: Sequence[Any], is_standard: bool) -> bool:
+    """Whether a method can have a best value of it. Outside the schema, texts are mostly models and datasets."""
+    if is_learning_rate(name):
+        return True
+    if not is_standard:
+        return are_numbers(values)
+    return name.partition(".")[0] not in _CONDITION_SECTIONS or name.startswith(_TUNABLE_IN_CONDITIONS)
+
+
 def _is_tunable(runs: Runs, axis: str) -> bool:
-    """Outside the schema, texts are mostly models and datasets. The meaning of imported ones is unknown."""
-    if is_learning_rate(axis) or not runs.are_trials:
+    """The meaning of imported settings is unknown."""
+    if not runs.are_trials:
         return is_learning_rate(axis)
-    if not runs.has_standard_settings:
-        return are_numbers([cell[axis] for cell in list_used_axis_values(runs.runs, [axis]) if cell])
-    return axis.partition(".")[0] not in _CONDITION_SECTIONS or axis.startswith(_TUNABLE_IN_CONDITIONS)
+    values = [cell[axis] for cell in list_used_axis_values(runs.runs, [axis]) if cell]
+    return is_tunable_setting(axis, values, runs.has_standard_settings)
 
 
 def _list_values_by_variant(runs: Runs, axis: str) -> dict[str, set[str]]:

@@ -102,6 +102,16 @@ class MeanEstimate:
         """Adds the variance of an error that all units have in common. The degrees of freedom stay, which is safe."""
         return replace(self, se=np.sqrt(self.se**2 + variance), spread=self.sd) if variance else self
 
+    def without_luck(self, luck: float | Array) -> MeanEstimate:
+        """Subtracts the luck in a choice of best values (`best_of`).
+
+        The true luck may as well be none or twice as much, so the luck also counts as an error of the mean.
+        """
+        if not np.any(luck):
+            return self
+        se = np.hypot(self.se, luck) if self.df else self.se
+        return replace(self, mean=np.asarray(self.mean - luck), se=np.asarray(se), spread=self.sd)
+
     @property
     def has_enough_units(self) -> bool:
         """Whether there are enough units for an interval and a verdict (`MIN_UNITS`)."""

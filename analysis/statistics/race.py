@@ -6,7 +6,6 @@ trials finish nor a result that it has not asked for changes it, and further see
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from math import sqrt
 from typing import NamedTuple
 
 import numpy as np
@@ -96,16 +95,21 @@ def _replace_diverged(
 
 
 def _find_trailing(gains: Array, left: Sequence[int], measured: Sequence[int]) -> dict[int, Drop]:
-    """The values of `left` that are too far below its best. The noise comes from all values that have these seeds."""
+    """The values of `left` that are too far below its best.
+
+    The noise is that of all values with these seeds, or that of the value's own gaps if it is larger. So one run that
+    collapses drops no value.
+    """
     if len(left) < 2:
         return {}
     table = gains[[value for value in measured if np.isfinite(gains[value]).all()]]
     residuals = table - table.mean(axis=1, keepdims=True) - table.mean(axis=0) + table.mean()
     variance = (residuals**2).sum() / ((table.shape[0] - 1) * (table.shape[1] - 1))
-    limit = MAX_STANDARD_ERRORS * sqrt(2 * variance / gains.shape[1])
     leader, *others = _rank(gains, left)
-    gaps = {value: float(gains[leader].mean() - gains[value].mean()) for value in others}
-    return {value: Drop(leader, gap) for value, gap in gaps.items() if round(gap - limit, 9) > 0}
+    gaps = gains[leader] - gains[others]
+    limits = MAX_STANDARD_ERRORS * np.sqrt(np.maximum(2 * variance, gaps.var(axis=1, ddof=1)) / gains.shape[1])
+    rows = zip(others, gaps.mean(axis=1).tolist(), limits.tolist(), strict=True)
+    return {value: Drop(leader, gap) for value, gap, limit in rows if round(gap - limit, 9) > 0}
 
 
 def _rank(gains: Array, values: Sequence[int]) -> list[int]:

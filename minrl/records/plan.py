@@ -7,12 +7,15 @@ To add a field, add it to `Plan` as `NotRequired`, say what its absence means, a
 """
 
 import hashlib
+import json
 import os
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final, NotRequired, TypedDict, cast
 
 from minrl.core.errors import DamagedError, make_damaged_error
 from minrl.core.files import read_checksummed_json, write_checksummed_json
+from minrl.records.tried import TriedCell
 
 PLAN_FILE = "plan.json"
 SUBMISSIONS_DIR = "submissions"
@@ -159,6 +162,7 @@ class Plan(TypedDict):
     # For each time that trials were added, the ids of those that had finished since the time before.
     # Absent: readers find them out from the submissions.
     earlier_looks: NotRequired[list[list[str]]]
+    tried: NotRequired[list[TriedCell]]  # what had finished whenever an edit removed a value or changed the length
 
 
 # Stands in where a sweep has no plan yet. Never change it.
@@ -174,6 +178,16 @@ EMPTY_PLAN: Final[Plan] = {
     "code_hash": "",
     "trials": [],
 }
+
+
+def read_cell_settings(plan: Plan) -> dict[str, dict[str, Any]]:
+    """The settings of each grid cell's first trial, as they were stored. Empty for a plan without settings."""
+    settings = plan.get("settings", {})
+    return {cell: {**settings["common"], **sections} for cell, sections in settings.get("points", {}).items()}
+
+
+def make_cell_key(variant: str, axes: Mapping[str, Any]) -> str:
+    return json.dumps([variant, dict(axes)], sort_keys=True)
 
 
 def write_plan(sweep_dir: Path, plan: Plan) -> None:

@@ -11,16 +11,10 @@ from minrl.core.errors import ConfigError, DamagedError
 from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.records.environment import TrialEnvironment
 from minrl.records.hidden_edits import find_unrecorded_edits
-from minrl.records.plan import EMPTY_PLAN, Plan, read_plan
+from minrl.records.plan import EMPTY_PLAN, Plan, make_cell_key, read_cell_settings, read_plan
 from minrl.records.submissions import SubmissionRecord, read_submissions
 from minrl.sweeps.planning.ledger import list_trial_folders
-from minrl.sweeps.planning.plan_settings import (
-    make_cell_key,
-    read_cell_settings,
-    read_planned_configs,
-    read_planned_inputs,
-    with_seeds,
-)
+from minrl.sweeps.planning.plan_settings import read_planned_configs, read_planned_inputs, with_seeds
 
 
 @dataclass(frozen=True)

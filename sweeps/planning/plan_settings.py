@@ -1,13 +1,12 @@
 """The entry ``settings`` of a plan: the complete settings and the inputs with which its trials were submitted."""
 
-import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
 from minrl.config import TrialConfig
 from minrl.config.compose import config_from_dict, config_to_dict
-from minrl.records.plan import Plan, PlanSettings
+from minrl.records.plan import Plan, PlanSettings, make_cell_key, read_cell_settings
 from minrl.records.submissions import SubmissionRecord
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.trainers.interface import Trainer
@@ -25,12 +24,6 @@ def build_plan_settings(trials: Sequence[PlannedTrial]) -> PlanSettings:
             cells[cell] = {name: section for name, section in content.items() if section != common[name]}
     inputs = {trial.directory: dict(trial.inputs) for trial in trials}
     return {"common": common, "points": cells, "inputs": inputs}
-
-
-def read_cell_settings(plan: Plan) -> dict[str, dict[str, Any]]:
-    """The settings of each grid cell's first trial, as they were stored. Empty for a plan without settings."""
-    settings = plan.get("settings", {})
-    return {cell: {**settings["common"], **sections} for cell, sections in settings.get("points", {}).items()}
 
 
 def read_planned_configs(plan: Plan) -> dict[str, TrialConfig]:
@@ -59,7 +52,3 @@ def read_planned_inputs(plan: Plan, directory: str, submission: SubmissionRecord
     if directory in inputs or submission is None:
         return dict(inputs.get(directory, {}))
     return {**submission.trials[directory].code, **submission.trials[directory].inputs}
-
-
-def make_cell_key(variant: str, axes: Mapping[str, Any]) -> str:
-    return json.dumps([variant, dict(axes)], sort_keys=True)

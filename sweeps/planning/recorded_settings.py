@@ -15,10 +15,10 @@ from minrl.config.compose import check_override_key, compose, override_key
 from minrl.config.reward_choice import has_replaced_rewards
 from minrl.config.schema import default_settings
 from minrl.core.errors import ConfigError
-from minrl.records.plan import Plan
+from minrl.records.plan import Plan, make_cell_key
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.history import SweepHistory, read_stored_trial
-from minrl.sweeps.planning.plan_settings import make_cell_key, read_planned_configs, with_seeds
+from minrl.sweeps.planning.plan_settings import read_planned_configs, with_seeds
 from minrl.sweeps.planning.trials import PlannedTrial, expand_to_trials, with_recipe
 from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.recording.recipes import build_recipe

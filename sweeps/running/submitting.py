@@ -49,6 +49,7 @@ from minrl.sweeps.running.plan_report import PlanReport, build_plan_report, prin
 from minrl.sweeps.running.planned_sweep import PlannedSweep, review_edits
 from minrl.sweeps.running.submission import plan_again
 from minrl.sweeps.running.trial_folders import prepare_trial_folders
+from minrl.sweeps.running.tried import list_source_plans, list_tried_cells
 from minrl.sweeps.storage.search_record import update_search_record
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import record_job_command
@@ -206,10 +207,14 @@ def _build_submission_plan(sweep: PlannedSweep, options: RunOptions, description
         plan["confirms"] = dict(choices.confirms.claims)
     looks = choices.looks or (previous or EMPTY_PLAN).get("looks", ())
     plan |= {"settings": build_plan_settings(trials), "of": description, "looks": list(looks)}
+    if tried := list_tried_cells(sweep.history, trials, sweep.reused.values(), sweep.archived.values()):
+        plan["tried"] = tried
     if find_secrets(plan):
         plan["private_key"] = (previous or EMPTY_PLAN).get("private_key") or read_mask_key()
     finished = {row.trial_id for row in sweep.needed_rows if row.is_trained}
-    plan["earlier_looks"] = list_earlier_looks(previous, plan, {*finished, *sweep.reused, *sweep.archived})
+    plan["earlier_looks"] = list_earlier_looks(
+        previous, plan, finished, list_source_plans(sweep.reused, sweep.archived)
+    )
     return plan
 
 

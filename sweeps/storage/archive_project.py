@@ -19,12 +19,12 @@ from minrl.core.masking import MASK
 from minrl.core.outputs import write_new_folder
 from minrl.core.terminal import escape_unprintable, open_console
 from minrl.core.values import join_truncated
-from minrl.records.plan import EMPTY_PLAN, Plan
+from minrl.records.plan import EMPTY_PLAN, Plan, read_cell_settings
 from minrl.sweeps.file.search_keys import format_axes_and_search
 from minrl.sweeps.file.spec import SweepSpec, parse_spec
 from minrl.sweeps.file.writing import format_sweep_content
 from minrl.sweeps.planning.evaluations import read_planned_evaluations
-from minrl.sweeps.planning.plan_settings import read_cell_settings, read_planned_trainer
+from minrl.sweeps.planning.plan_settings import read_planned_trainer
 from minrl.trainer.custom_code.permission import ALLOW_CODE_OPTION
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX, TOOLS_INPUT
 

@@ -7,10 +7,9 @@ from typing import Any
 
 from minrl.config.compose import config_to_dict
 from minrl.config.stored_settings import upgrade_settings
-from minrl.records.plan import Plan, list_sweep_folders, read_intact_plan
+from minrl.records.plan import Plan, list_sweep_folders, make_cell_key, read_cell_settings, read_intact_plan
 from minrl.sweeps.planning.history import StoredTrial, SweepHistory, read_stored_trial
 from minrl.sweeps.planning.ledger import read_trial_rows
-from minrl.sweeps.planning.plan_settings import make_cell_key, read_cell_settings
 from minrl.sweeps.planning.sameness import list_reuse_obstacles, read_stored_recipe
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.recording.recipes import Recipe

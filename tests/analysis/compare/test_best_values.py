@@ -7,7 +7,15 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from benchmarks.best_values import estimate_lead, measure_verdict_rate, simulate_designs, simulate_side
+from benchmarks.best_values import (
+    CURVES,
+    draw_scores,
+    estimate_lead,
+    measure_rates,
+    run_searches,
+    train_grid,
+    train_search,
+)
 from minrl import open_study
 from minrl.analysis.claims.brief import list_claim_caveats
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue
@@ -18,7 +26,6 @@ from minrl.analysis.compare.best_values import extend_axis, find_best_cell
 from minrl.analysis.compare.brief import describe_result
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.curves import average_difference_curves, pair_runs_with_baseline, subtract_paired_curves
-from minrl.analysis.compare.estimator import Doubt, two_sided_p_value
 from minrl.analysis.compare.notes import NoteKind
 from minrl.analysis.compare.request import ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.figures.sensitivity import draw_setting_sensitivity
@@ -29,7 +36,7 @@ from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.history import MetricHistory
 from minrl.analysis.runs.tuning import describe_tuned_settings, list_tuned_settings
-from minrl.analysis.statistics.best_of import estimate_choice_bias
+from minrl.analysis.statistics.best_of import estimate_luck
 from minrl.core import keys
 from tests.analysis.conftest import PASS, SCORE, Planted, as_tuned
 
@@ -162,32 +169,91 @@ def test_a_task_has_no_best_value():
     assert not describe_result(Comparisons([make_runs(cells)]), "a").best_values
 
 
-def test_luck_among_many_values_gives_no_verdict_and_the_simulated_test_is_this_one():
+def as_cells(variant, scores):
+    return [(variant, {LR: 2**index}, row) for index, row in enumerate(scores)]
+
+
+def test_luck_is_subtracted_from_the_lead_and_widens_its_interval():
     rng = np.random.default_rng(3)
     scores, baseline = rng.normal(0.5, 0.01, (7, 5)), rng.normal(0.5, 0.01, 5)
     differences = scores[scores.mean(axis=1).argmax()] - baseline
-    baseline += differences.mean() - 2.9 * differences.std(ddof=1) / 5**0.5  # just significant without the correction
-    cells = [("many", {LR: 2**index}, row) for index, row in enumerate(scores)]
-    difference = Comparisons([make_runs([*cells, ("one", {}, baseline)])]).difference("many", "one", "score")
-    assert (difference.is_in_doubt, difference.doubt) == (True, Doubt.best_value)
-    side = simulate_side(rng, 1, 5, 1, 0.0)
-    many = side._replace(scores=scores[None, scores.mean(axis=1).argmax()], bias=estimate_choice_bias(scores[None]))
-    estimate = estimate_lead(many, side._replace(scores=baseline[None]))
-    assert difference.p == pytest.approx(2 * estimate.p_value_above()[0])
-    assert two_sided_p_value(difference.estimate.unchecked) < 0.05
+    se = differences.std(ddof=1) / 5**0.5
+    baseline += differences.mean() - 2.9 * se  # just significant without the correction
+    runs = make_runs([*as_cells("many", scores), ("one", {}, baseline)])
+    difference = Comparisons([runs]).difference("many", "one", "score")
+    assert difference.luck > 0.1 * se
+    assert difference.effect == pytest.approx(2.9 * se - difference.luck)
+    assert difference.half_width == pytest.approx(2.776 * np.hypot(se, difference.luck), rel=1e-3)
+    assert difference.p > 0.05
+    assert Comparisons([runs]).difference("one", "many", "score").effect == pytest.approx(-difference.effect)
 
 
-def test_equal_methods_rarely_get_a_verdict_and_unequal_ones_mostly_do():
+def test_luck_of_two_tied_values_is_that_of_the_higher_of_two_normal_means():
+    leads = np.random.default_rng(0).normal(size=200)
+    leads = (leads - leads.mean()) / leads.std(ddof=1)
+    assert estimate_luck(leads[None]) == pytest.approx(0.3989 / 200**0.5, rel=0.15)
+
+
+def test_a_clear_choice_has_no_luck_even_if_a_rival_has_collapsed_once():
+    assert estimate_luck(np.array([[3, 4, 3.5, 3, 4], [1, 2, 1, 2, 30], [0, 0, 0, 0, 0]])) == 0
+
+
+def test_each_cell_shows_the_mean_of_all_its_runs_and_marks_missing_seeds():
+    levels = np.array([0.38, 0.40, 0.42, 0.47, 0.48])
+    old, new = ([levels + gain + lead for gain in (0, 0.03, -0.03)] for lead in (0, 0.02))
+    runs = make_runs([*as_cells("old", old), *as_cells("new", [*new[:2], new[2][:3]])])
+    title, _, *rows = describe_result(Comparisons([runs]), "old").best_values
+    assert title.endswith("(n) marks a mean of only n of the 5 seeds")
+    assert [row.split() for row in rows] == [
+        ["new", "45.0", "[48.0]", "39.0", "(3)"],
+        ["old", "43.0", "[46.0]", "40.0"],
+    ]
+
+
+def with_search(runs, dropped):
+    values = [{"variant": name, "values": {LR: rate}, "num_seeds": 2, "reason": ""} for name, rate in dropped]
+    search = {"settings": [LR], "by": None, "max_added": 2, "outcome": {"dropped": values, "unneeded": []}}
+    return replace(runs, plan={**runs.plan, "search": search})
+
+
+def test_a_dropped_value_neither_wins_nor_limits_the_seeds_that_choose():
+    scores = [[0.6, 0.6, 0.6], [0.55, 0.55, 0.55, 0.4, 0.4], [0.5] * 5]
+    runs = make_runs([*as_cells("a", scores), ("b", {}, [0.4] * 5)])
+    assert Comparisons([runs]).best.by_variant["a"].values == {LR: 1}
+    assert Comparisons([with_search(runs, [("a", 1)])]).best.by_variant["a"].values == {LR: 4}
+
+
+@pytest.mark.parametrize("curve", ["flat", "beyond the edge", "collapses above"])
+def test_compare_gives_the_simulated_result_of_a_search(curve):
+    rng = np.random.default_rng(1)
+    by_seed = rng.normal(0.6, 0.03, 6)
+    scores = {name: draw_scores(rng, 1, 6, size, CURVES[curve]) for name, size in (("a", 5), ("b", 3))}
+    cells, dropped = [], []
+    for name, drawn in scores.items():
+        [trained], [is_dropped] = run_searches(drawn)
+        rows = [row[np.isfinite(row)] for row in by_seed + trained / 200]
+        cells += as_cells(name, rows)
+        dropped += [(name, 2**index) for index in np.flatnonzero(is_dropped).tolist()]
+    assert dropped
+    difference = Comparisons([with_search(make_runs(cells), dropped)]).difference("a", "b", "score")
+    simulated = estimate_lead(*map(train_search, scores.values()))
+    assert np.multiply([difference.low, difference.high], 200) == pytest.approx(np.ravel(simulated.interval()))
+    assert difference.n == 6
+    assert not difference.left_out
+
+
+@pytest.mark.parametrize("curve", ["flat", "peaked", "collapses above"])
+def test_equal_methods_rarely_get_a_verdict_and_a_search_keeps_the_power(curve):
     rng = np.random.default_rng(0)
-    many, one = simulate_side(rng, 4000, 5, 7, 0.0), simulate_side(rng, 4000, 5, 1, 0.0)
-    estimate = estimate_lead(many, one)
-    assert measure_verdict_rate(estimate) <= 0.05 < 0.07 < measure_verdict_rate(estimate.unchecked)
-    assert measure_verdict_rate(estimate_lead(many, one, gain=2.0)) > 0.7
-
-
-@pytest.mark.thorough
-def test_no_design_has_more_false_verdicts_than_it_may():
-    assert max(rates[0] for rates in simulate_designs(10_000, 3, np.random.default_rng(0)).values()) <= 0.06
+    many, one = (draw_scores(rng, 1000, 5, values, CURVES[curve]) for values in (7, 1))
+    grid, search = (measure_rates(train(many), train(one)) for train in (train_grid, train_search))
+    assert max(grid.errors, search.errors) <= 0.06
+    assert search.power >= grid.power - 0.03 >= 0.5
+    if curve == "flat":
+        uncorrected = measure_rates(train_grid(many), train_grid(one), is_corrected=False)
+        assert uncorrected.errors > 0.07
+        assert uncorrected.bias == pytest.approx(1.352 / 5**0.5, abs=0.06)  # the mean of the highest of 7 normals
+        assert grid.bias < 0.6 * uncorrected.bias
 
 
 def test_imported_rates_are_compared_at_their_best_in_the_paper_too():
@@ -216,7 +282,7 @@ def test_a_variant_that_was_added_after_tune_is_not_called_tuned(planted: Plante
 def check_lead(runs, reference=None, of="scaled", against="grpo", **options):
     """The verdict on the claim that `of` is above `against`."""
     test = ComparisonRequest("score", (of,), (against,), HypothesisKind.superiority, Direction.greater, 0.01, **options)
-    claim = Claim(1, "It is better.", (test,), may_differ=("algorithm.*",))
+    claim = Claim(1, "It is better.", (test,), may_differ=("algorithm.*", "program.*"))
     catalogue = ClaimCatalogue({of: of, against: against}, reference or {}, {"": ""}, (claim,))
     return evaluate_claims([runs], catalogue)[0]
 

@@ -20,6 +20,10 @@ def test_a_value_is_dropped_at_one_and_a_half_standard_errors(gap, seeds):
     assert race([[10, 20, 0], [12 - gap, 18 - gap, 0]]).num_seeds == {0: 3, 1: seeds}
 
 
+def test_one_run_that_collapses_drops_no_value():
+    assert race([[10, 10, 10], [11, 0, 11], [9.9, 10, 10], [10, 9.9, 10]]).num_seeds[1] == 3
+
+
 def test_the_race_waits_at_the_first_missing_result():
     result = race([[1, NAN, 1], [9, 9, 9]])
     assert (result.num_seeds, result.left, result.is_finished) == ({0: 2, 1: 2}, (1, 0), False)

@@ -2,6 +2,7 @@
 
 import shutil
 
+import numpy as np
 import pytest
 from scipy.stats import t
 
@@ -69,3 +70,43 @@ def test_a_new_name_does_not_hide_a_look(project):
     project.name = "month"
     submit(project, 4)
     assert measure_correction(project)[0] > 1
+    corrected = measure_correction(project)
+    project.name = "year"
+    submit(project, 4)
+    assert measure_correction(project) == corrected
+
+
+def test_a_pooled_sweep_has_the_look_of_added_seeds(project):
+    submit(project, 3)
+    project.name, project.seeds = "more", [3, 4, 5]
+    project.submit()
+    pooled = measure_correction(project, "week", "more")
+    assert pooled == measure_correction(project, "more", "week")
+    assert measure_correction(project, "more") == (1, [])
+    project.name = "week"
+    submit(project, 6)
+    assert pooled == measure_correction(project)
+    assert pooled[0] > 1
+
+
+def test_a_verdict_before_longer_training_is_a_look(tmp_path, monkeypatch):
+    project = Project(tmp_path, monkeypatch, has_custom_trainer=False)
+    evaluate = project.evaluate
+
+    def evaluate_differently(record, size, folder=None):
+        (record.path / "used.jsonl").write_text(f"{record.identity().variant} {record.config().trainer.steps}")
+        evaluate(record, size, folder)
+
+    project.evaluate = evaluate_differently
+    submit(project, 3)
+    project.settings["trainer.steps"] = 3
+    project.variants.append("c")
+    submit(project, 3)
+    main = project.compare()[0]
+    [note] = [note for note in main["notes"] if note.startswith("tested again")]
+    assert note == "tested again: there was a verdict with trainer.steps=2, so p is corrected"
+    one_sided = t.sf(abs(main["difference"]) / np.ptp(main["interval"]) * 2 * t.ppf(0.975, 2), 2)
+    assert main["p"] == pytest.approx(min(1, 4 * one_sided))
+    assert measure_correction(project)[0] > 1
+    assert measure_correction(project, of="c")[0] == 1
+    assert measure_correction(project, "week", "--until", "2")[0] == 1

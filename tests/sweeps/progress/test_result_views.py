@@ -9,8 +9,8 @@ import pytest
 from rich.console import Console
 
 from minrl import open_study
-from minrl.analysis.compare.best_values import measure_gains
 from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.rivals import measure_scores
 from minrl.analysis.runs.source import open_sources
 from minrl.api.status import print_archive_status, print_sweep_status
 from minrl.config.compose import compose
@@ -149,8 +149,9 @@ def test_a_diverged_run_keeps_its_last_score_and_has_the_worst_in_tuning(tmp_pat
     sweep = write_sweep(tmp_path, has_rule=False, diverged="raft")
     assert compare(sweep).values("raft", "steady_score").tolist() == [-11, -8, -8]
     comparisons = compare(sweep)
-    gains = measure_gains(comparisons.runs, comparisons.get_endpoint_definition(comparisons.choose_deciding_endpoint()))
-    assert list(gains.values()) == [-8, -8, -8, -12, -8, -8]
+    name = comparisons.choose_deciding_endpoint()
+    scores = measure_scores(comparisons.runs, name, comparisons.get_endpoint_definition(name))
+    assert list(scores.by_run.values()) == [-8, -8, -8, -12, -8, -8]
 
 
 def test_a_baseline_file_keeps_the_scores_and_an_earlier_one_compares_accuracies(marks: Path, tmp_path: Path) -> None:

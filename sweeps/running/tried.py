@@ -1,0 +1,160 @@
+"""Records the results that an edit of the sweep file leaves behind, so that verdicts remember them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from minrl.config import TrialConfig
+from minrl.config.compose import config_to_dict
+from minrl.core.nonfatal import warn_on_error
+from minrl.records.directory import TrialRecord
+from minrl.records.plan import EMPTY_PLAN, Plan, read_intact_plan
+from minrl.records.repair import read_status_despite_loss
+from minrl.records.tried import TriedCell, TriedTrial, hash_inputs
+from minrl.sweeps.planning.history import StoredTrial, SweepHistory, read_history, read_stored_trials
+from minrl.sweeps.planning.ledger import list_trial_folders
+from minrl.sweeps.planning.plan_settings import read_planned_configs, read_planned_inputs, with_seeds
+from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.trainer.recording.resuming import has_more_steps
+
+if TYPE_CHECKING:
+    from minrl.analysis.runs import Runs
+    from minrl.sweeps.storage.archived_trials import ArchivedTrial
+
+
+def list_tried_cells(
+    history: SweepHistory,
+    trials: Sequence[PlannedTrial],
+    reused: Collection[Path],
+    archived: Collection[ArchivedTrial],
+) -> list[TriedCell]:
+    """The entry ``tried`` of the plan that has `trials`. reused, archived: those of them that others have trained.
+
+    Once a finished cell leaves the plan, all finished cells are recorded, because its lead is known only from them.
+    """
+    cells = list((history.plan or EMPTY_PLAN).get("tried", ()))
+    one_of_each = {trial.identity.point: trial for trial in trials}.values()
+    planned = [(trial.identity.variant, _to_cell_settings(trial.config)) for trial in one_of_each]
+    if _may_leave_results(history, trials):
+        finished = _read_finished_cells(history)
+        if any((cell["variant"], cell["settings"]) not in planned for cell, _ in _select_unrecorded(finished, cells)):
+            cells += _add_scores(_select_unrecorded(finished, cells))
+    for name, plan, finished in (*_iter_reused_sweeps(reused), *_iter_archived_sweeps(archived)):
+        earlier = list(plan.get("tried", ()))
+        if earlier or any(cell["settings"] not in [settings for _, settings in planned] for cell, _ in finished):
+            inherited = [*earlier, *_add_scores(_select_unrecorded(finished, earlier))]
+            renamed: list[TriedCell] = [{**cell, "variant": f"{name}/{cell['variant']}"} for cell in inherited]
+            cells += [cell for cell in renamed if cell not in cells]
+    return cells
+
+
+def list_source_plans(
+    reused: Mapping[str, Path], archived: Mapping[str, ArchivedTrial]
+) -> list[tuple[Plan, list[str]]]:
+    """The plan of each sweep and archive that has some of these trials, with their ids."""
+    sources: dict[Path | int, tuple[Plan, list[str]]] = {}
+    for trial_id, folder in reused.items():
+        if folder.parent not in sources:
+            sources[folder.parent] = read_intact_plan(folder.parent) or EMPTY_PLAN, []
+        sources[folder.parent][1].append(trial_id)
+    for trial_id, trial in archived.items():
+        sources.setdefault(id(trial.runs), (trial.runs.plan or EMPTY_PLAN, []))[1].append(trial_id)
+    return list(sources.values())
+
+
+# A cell without scores, and what has them: the folders of its trials, or the runs of an archive.
+type _FinishedCell = tuple[TriedCell, list[Path] | Runs]
+
+
+def _may_leave_results(history: SweepHistory, trials: Sequence[PlannedTrial]) -> bool:
+    """Decides without reading a trial."""
+    steps = {trial.directory: trial.config.trainer.steps for trial in trials}
+    earlier = {entry["directory"]: entry.get("steps") for entry in (history.plan or EMPTY_PLAN)["trials"]}
+    names = (folder.name for folder in list_trial_folders(history.sweep_dir))
+    return any(name not in steps or earlier.get(name, steps[name]) != steps[name] for name in names)
+
+
+def _to_cell_settings(config: TrialConfig) -> dict[str, Any]:
+    return config_to_dict(with_seeds(config, 0, 0))
+
+
+def _read_finished_cells(history: SweepHistory) -> list[_FinishedCell]:
+    grouped: dict[str, tuple[TriedCell, list[Path]]] = {}
+    for stored in filter(_is_finished, read_stored_trials(history)):
+        identity, config, inputs = stored.identity, stored.config, hash_inputs(stored.submitted_inputs)
+        cell = _make_cell(identity.variant, config)
+        # A cell may have been trained with several versions of its code, and one seed must not occur twice.
+        cell, folders = grouped.setdefault(repr((cell, identity.axes, inputs)), (cell, []))
+        if all(trial["trial_id"] != identity.trial_id for trial in cell["trials"]):
+            cell["trials"].append(_make_trial(identity.trial_id, identity.seed, config.model.base_seed, inputs))
+            folders.append(stored.folder)
+    return list(grouped.values())
+
+
+def _is_finished(trial: StoredTrial) -> bool:
+    status = read_status_despite_loss(TrialRecord(trial.folder))
+    return status is not None and status.state.final and not has_more_steps(status, trial.config.trainer.steps)
+
+
+def _make_cell(variant: str, config: TrialConfig) -> TriedCell:
+    return {"variant": variant, "settings": _to_cell_settings(config), "headline": "", "trials": []}
+
+
+def _make_trial(trial_id: str, seed: int, base_seed: int, inputs: str) -> TriedTrial:
+    return {"trial_id": trial_id, "seed": seed, "base_seed": base_seed, "inputs": inputs, "scores": {}}
+
+
+def _iter_reused_sweeps(folders: Collection[Path]) -> Iterator[tuple[str, Plan, list[_FinishedCell]]]:
+    """Each sweep that has trained some of these trials, with the cells of their variants."""
+    for sweep_dir in sorted({folder.parent for folder in folders}):
+        if (plan := read_intact_plan(sweep_dir)) is not None:
+            variants = {TrialRecord(folder).identity().variant for folder in folders if folder.parent == sweep_dir}
+            finished = _read_finished_cells(read_history(sweep_dir))
+            yield sweep_dir.name, plan, [(cell, source) for cell, source in finished if cell["variant"] in variants]
+
+
+def _iter_archived_sweeps(archived: Collection[ArchivedTrial]) -> Iterator[tuple[str, Plan, list[_FinishedCell]]]:
+    """`_iter_reused_sweeps` for the trials of archives."""
+    for runs in {id(trial.runs): trial.runs for trial in archived}.values():
+        plan = runs.plan or EMPTY_PLAN
+        variants = {trial.row["variant"] for trial in archived if trial.runs is runs}
+        bases = dict(zip(runs.read_column("trial_id"), runs.read_column("model.base_seed"), strict=True))
+        configs = read_planned_configs(plan)
+        grouped: dict[str, TriedCell] = {}
+        for entry in plan["trials"]:
+            if entry["variant"] in variants and entry["directory"] in configs and entry["trial_id"] in bases:
+                cell = _make_cell(entry["variant"], configs[entry["directory"]])
+                inputs = hash_inputs(read_planned_inputs(plan, entry["directory"], None))
+                trial = _make_trial(entry["trial_id"], entry["seed"], int(bases[entry["trial_id"]] or 0), inputs)
+                grouped.setdefault(repr(cell), cell)["trials"].append(trial)
+        yield runs.sweep, plan, [(cell, runs) for cell in grouped.values()]
+
+
+def _select_unrecorded(finished: Sequence[_FinishedCell], recorded: Sequence[TriedCell]) -> list[_FinishedCell]:
+    """The cells with only those trials that have no record under their name and at their length."""
+
+    def name_result(cell: TriedCell, trial: TriedTrial) -> tuple[str, str, int]:
+        return cell["variant"], trial["trial_id"], cell["settings"]["trainer"]["steps"]
+
+    known = {name_result(cell, trial) for cell in recorded for trial in cell["trials"]}
+    selected: list[_FinishedCell] = []
+    for cell, source in finished:
+        if trials := [trial for trial in cell["trials"] if name_result(cell, trial) not in known]:
+            selected.append(({**cell, "trials": trials}, source))
+    return selected
+
+
+def _add_scores(finished: Sequence[_FinishedCell]) -> Iterator[TriedCell]:
+    """A cell whose scores cannot be read is still recorded as tried."""
+    from minrl.analysis.compare.recorded_scores import measure_recorded_scores  # pandas is slow to import
+    from minrl.analysis.runs import ALL_KEYS
+    from minrl.analysis.runs.load import load_trials
+
+    for cell, source in finished:
+        scores: Mapping[str, dict[str, float]] = {}
+        with warn_on_error(f"the record of the former scores of {cell['variant']}"):
+            if (runs := load_trials(source, ALL_KEYS) if isinstance(source, list) else source) is not None:
+                cell["headline"], scores = measure_recorded_scores(runs)
+        yield {**cell, "trials": [{**trial, "scores": scores.get(trial["trial_id"], {})} for trial in cell["trials"]]}
