@@ -158,10 +158,10 @@ def _print_evaluations(trials: Sequence[PlannedTrial], console: Console) -> None
     """Each evaluation, as the first of these trials that has it gets it."""
     shown = set()
     for trial in trials:
-        for named in trial.evaluations:
+        for named, evaluation in trial.sampled_evaluations:
             if named.name not in shown:
                 shown.add(named.name)
-                for heading, text in describe_evaluation(named, trial):
+                for heading, text in describe_evaluation(named, evaluation, trial):
                     _print_section(heading, text, console)
 
 

@@ -4,18 +4,18 @@ from collections.abc import Iterator
 
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
-from minrl.records.evaluation import NamedEvaluation
+from minrl.records.evaluation import Evaluation, NamedEvaluation
 from minrl.sweeps.planning.evaluations import use_evaluation_code
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.data.heldout_sample import select_fixed_sample
-from minrl.trainer.evaluation.named import resolve_evaluation
 from minrl.trainer.trial.evaluation_check import summarize_evaluation
 from minrl.trainer.trial.preflight import format_example
 
 
-def describe_evaluation(named: NamedEvaluation, trial: PlannedTrial) -> Iterator[tuple[str, str]]:
+def describe_evaluation(
+    named: NamedEvaluation, evaluation: Evaluation, trial: PlannedTrial
+) -> Iterator[tuple[str, str]]:
     """Headings with their texts. Raises `MissingError` if the data are not here."""
-    evaluation = resolve_evaluation(trial.config, named.settings)
     config, sampling = evaluation.apply_to(trial.config), evaluation.sampling
     with use_evaluation_code(named, trial):
         counted = summarize_evaluation(config).list_counted(named.left_out)

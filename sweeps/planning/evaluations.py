@@ -51,8 +51,8 @@ def build_evaluations_entry(evaluations: Sequence[NamedEvaluation]) -> dict[str,
 
 def list_evaluated_configs(trial: PlannedTrial) -> list[TrialConfig]:
     """The trial's configuration in each named evaluation that changes its task."""
-    changing = (planned.value for planned in trial.evaluations if trial.has_weights and _changes_task(planned.settings))
-    return [evaluation.apply_to(trial.config) for evaluation in changing if evaluation is not None]
+    changing = (evaluation for named, evaluation in trial.sampled_evaluations if _changes_task(named.settings))
+    return [evaluation.apply_to(trial.config) for evaluation in changing]
 
 
 class EvaluationResolver:

@@ -22,6 +22,7 @@ from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import RUNS_FORMAT_VERSION
 from minrl.core.masking import MASK, find_secrets, is_masked
 from minrl.records.directory import TrialIdentity
+from minrl.records.evaluation import Evaluation
 from minrl.records.plan import EMPTY_PLAN, Plan, PlanEntry
 from minrl.records.plan import PLAN_FILE as PLAN_FILE
 from minrl.records.plan import read_plan as read_plan
@@ -94,6 +95,11 @@ class PlannedTrial:
     @cached_property
     def recipe(self) -> Recipe:
         return self.files.recipe_type(self.config, self.inputs, self.rules)
+
+    @property
+    def sampled_evaluations(self) -> list[tuple[PlannedEvaluation, Evaluation]]:
+        """Those that minrl itself would sample and grade, each with its value."""
+        return [(own, own.value) for own in self.evaluations if own.value is not None and self.has_weights]
 
     @property
     def directory(self) -> str:

@@ -1,16 +1,14 @@
 """The work of the evaluations that a sweep adds to its trials, for estimates of time and cost."""
 
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
 from minrl.config import TrialConfig
 from minrl.config.base_evaluation import base_evaluation_settings
 from minrl.config.evaluation import count_final_responses, count_greedy_responses
-from minrl.records.evaluation import NamedEvaluation
+from minrl.records.evaluation import Evaluation, NamedEvaluation
 from minrl.sweeps.planning.evaluations import use_evaluation_code
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.trainer.evaluation.named import apply_evaluation_settings
 from minrl.trainer.trial.forecast.compute_time import count_eval_problems, estimate_step_work
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.shapes import read_decoder_shape
@@ -46,23 +44,20 @@ def list_evaluation_work(trials: Sequence[PlannedTrial]) -> list[list[Evaluation
     by_cell: dict[tuple[str, str], EvaluationWork] = {}
     measured_bases: set[str] = set()
 
-    def find_work(trial: PlannedTrial, named: NamedEvaluation) -> EvaluationWork:
+    def find_work(trial: PlannedTrial, named: NamedEvaluation, evaluation: Evaluation) -> EvaluationWork:
         if (cell := (trial.identity.point, named.name)) not in by_cell:
-            by_cell[cell] = _build_work(trial, named)
+            by_cell[cell] = _build_work(trial, named, evaluation)
         config = by_cell[cell].config
         base = repr((trial.base, config.task, base_evaluation_settings(config)))
         is_first = base not in measured_bases
         measured_bases.add(base)
         return by_cell[cell]._replace(evaluates_base=is_first)
 
-    return [[find_work(trial, named) for named in trial.evaluations] for trial in trials]
+    return [[find_work(trial, *pair) for pair in trial.sampled_evaluations] for trial in trials]
 
 
-def _build_work(trial: PlannedTrial, named: NamedEvaluation) -> EvaluationWork:
-    config = apply_evaluation_settings(trial.config, named.settings)
+def _build_work(trial: PlannedTrial, named: NamedEvaluation, evaluation: Evaluation) -> EvaluationWork:
+    config = evaluation.apply_to(trial.config)
     with use_evaluation_code(named, trial):
         count = count_task_heldout_problems(config)
-    # Forecasts take the lengths of responses from this limit.
-    limit = config.evaluation.max_response_length or config.rollout.max_response_length
-    config = replace(config, rollout=replace(config.rollout, max_response_length=limit))
     return EvaluationWork(config, count and count - len(named.left_out), evaluates_base=False)
