@@ -16,7 +16,6 @@ import numpy as np
 
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonRequest, Direction, HypothesisKind
 from minrl.analysis.claims.confirmations import strip_confirmation_suffix
-from minrl.analysis.claims.former import upgrade_claims_format
 from minrl.analysis.claims.schema import CLAIMS_SCHEMA, describe_place
 from minrl.analysis.measures.budget import endpoint_supports_budget
 from minrl.analysis.measures.endpoints import ENDPOINTS, LOG_RATIO, Curves, Endpoint, get_endpoint
@@ -88,7 +87,7 @@ def load_claims(path: Path = CLAIMS_FILE) -> ClaimCatalogue:
     claims are corrected together.
     """
     is_built_in = path == CLAIMS_FILE or path.parent in (PAPERS_DIR, STUDIES_DIR)
-    content = _read_built_in_file(path) if is_built_in else upgrade_claims_format(read_yaml(path), path, CLAIMS_FILE)
+    content = _read_built_in_file(path) if is_built_in else read_yaml(path)
     try:
         check_schema(content, CLAIMS_SCHEMA, partial(describe_place, content))
     except ConfigError as error:

@@ -47,6 +47,7 @@ SYSTEM_TEXT = "system_text"  # only in trials that recorded it
 ORIGIN = "origin"  # a key of `Runs.origins`, also only in trials that recorded it
 REEVALUATION = "reevaluation"  # `keys.TAG_REEVALUATION`, until the runs are upgraded
 EVALUATIONS = "evaluations"  # only in trials with named evaluations (`analysis.runs.evaluations`)
+REPLACED_REWARDS = "replaced_rewards"  # only in some sweeps from before minrl 0.9 (`analysis.runs.upgrade`)
 UNUSED_AXES = "unused_axes"  # only in runs that stand for all values of some axes: their names, separated by spaces
 NON_CONFIG_COLUMNS = (
     *TEXT_COLUMNS,
@@ -56,6 +57,7 @@ NON_CONFIG_COLUMNS = (
     "started",
     *SETUP_COLUMNS,
     REEVALUATION,
+    REPLACED_REWARDS,
     EVALUATIONS,
     SYSTEM_TEXT,
     ORIGIN,

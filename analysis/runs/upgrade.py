@@ -1,7 +1,6 @@
 """Upgrades the runs that earlier releases have stored. It works in memory, and changes no file.
 
-No other module of the analysis asks which release wrote runs. Baseline files and claims files are upgraded by their
-own readers.
+No other module of the analysis asks which release wrote runs. Baseline files are upgraded by their own reader.
 """
 
 import json
@@ -30,6 +29,7 @@ from minrl.analysis.runs.frames import (
     EVALUATIONS,
     ORIGIN,
     REEVALUATION,
+    REPLACED_REWARDS,
     format_grid_cells,
     format_setting_value,
     parse_param_texts,
@@ -51,11 +51,12 @@ from minrl.records.upgrade import (
     REPLACED_PREFIX,
     find_outdated_reason,
     has_known_trainer,
+    may_have_replaced_rewards,
     upgrade_replaced_key,
 )
 
 _FORMER_METRICS = {"actor/entropy": keys.TRAINED_ENTROPY}
-_REPLACED_REWARDS = "the scores of task.reward replaced the method's rewards for right and wrong, as up to minrl 0.7"
+_REPLACED_REASON = "the scores of task.reward replaced the method's rewards for right and wrong, as up to minrl 0.7"
 
 
 class StoredSweep(NamedTuple):
@@ -73,7 +74,7 @@ def upgrade_runs(stored: StoredSweep) -> StoredSweep:
     """The sweep as today's release would have stored it."""
     table = stored.table.assign(point=format_grid_cells(stored.table, stored.axes))
     if stored.imported is None:
-        table = _upgrade_setting_columns(table)
+        table = _mark_replaced_rewards(_upgrade_setting_columns(table), stored.table)
     plan = stored.plan
     if plan is not None and stored.folder is not None:
         plan = _add_unrecorded_looks(plan, stored.folder, table)
@@ -103,6 +104,27 @@ def _upgrade_setting_columns(table: pd.DataFrame) -> pd.DataFrame:
     changed = {name: _to_column(values) for name, values in new_columns.items() if values != columns.get(name)}
     removed = [name for name in names if name not in new_columns]
     return add_setup_columns(table.drop(columns=removed).assign(**changed)) if changed or removed else table
+
+
+def _mark_replaced_rewards(table: pd.DataFrame, stored: pd.DataFrame) -> pd.DataFrame:
+    """Marks the runs whose method trained on a reward function's scores, although the user did not ask for it.
+
+    stored: the table with the setting ``task.scores_confirmed``, in which 0.8 has recorded that the user did.
+    """
+    defaults = list_default_rewards(table)
+    if REPLACED_REWARDS in table or Reward.pm1 not in defaults:
+        return table
+    columns = read_columns(table)
+    has_scores = [
+        default is Reward.pm1 and reward == Reward.score and may_have_replaced_rewards(label)
+        for default, reward, label in zip(defaults, columns[REWARD_COLUMN], columns["code_hash"], strict=True)
+    ]
+    if not any(has_scores):
+        return table
+    choices = read_columns(stored).get("task.scores_confirmed") or [None] * len(table)
+    is_chosen = [format_setting_value(choice).lower() == "true" for choice in choices]
+    marks = [scores and not chosen for scores, chosen in zip(has_scores, is_chosen, strict=True)]
+    return table.assign(**{REPLACED_REWARDS: pd.array(marks, "boolean")})
 
 
 def _nest(settings: Iterable[tuple[str, Any]]) -> dict[str, Any]:
@@ -211,24 +233,15 @@ def _find_training_versions(runs: Runs) -> dict[str, TrainingVersion]:
 
     # Runs do not record with which rules they played episodes. These matter only if they had any.
     episodes: TrialEnvironment = {} if keys.EPISODE_TURNS in runs.all_keys else {"episode_version": None}
-    names = ("run_id", PROGRAM_KEY, "code_hash", ORIGIN)
-    rows = zip(*map(runs.read_column, names), _find_replaced_rewards(runs), strict=True)
+    names = ("run_id", PROGRAM_KEY, "code_hash", ORIGIN, REPLACED_REWARDS)
+    rows = zip(*map(runs.read_column, names), strict=True)
     versions = {}
     for row, (run, command, label, origin, has_replaced_rewards) in enumerate(rows):
         if command is not None or label is None:
             continue
         outdated = find_outdated_reason({"code_hash": label, "origin": origin, **episodes}, partial(read_settings, row))
         if has_replaced_rewards:
-            outdated = _REPLACED_REWARDS
+            outdated = _REPLACED_REASON
         family = "" if has_known_trainer(label) else label
-        versions[run] = TrainingVersion(family, outdated, has_replaced_rewards, bool(origin) and not outdated)
+        versions[run] = TrainingVersion(family, outdated, bool(has_replaced_rewards), bool(origin) and not outdated)
     return versions
-
-
-def _find_replaced_rewards(runs: Runs) -> list[bool]:
-    """For each run, whether its method trained on a reward function's scores, although the user did not ask for it."""
-    columns = map(runs.read_column, (REWARD_COLUMN, "task.scores_confirmed"))
-    return [
-        default is Reward.pm1 and reward == Reward.score and format_setting_value(confirmed).lower() != "true"
-        for default, reward, confirmed in zip(list_default_rewards(runs.runs), *columns, strict=True)
-    ]

@@ -252,11 +252,8 @@ def _compose_dict_config(overrides: Sequence[str]) -> DictConfig:
     if content.model.lora_rank and not preset_lora_rank and "optim.lr" not in keys:
         # Removes the rounding error of the product.
         content.optim.lr = float(f"{content.optim.lr * LORA_LR_FACTOR:.12g}")
-    if content.task.reward is not None:
-        if not can_train_on_scores(content.algorithm):
-            content.task.scores_confirmed = content.algorithm.reward is Reward.score
-        elif "algorithm.reward" not in keys:
-            content.algorithm.reward = Reward.score
+    if content.task.reward is not None and "algorithm.reward" not in keys and can_train_on_scores(content.algorithm):
+        content.algorithm.reward = Reward.score
     return content
 
 

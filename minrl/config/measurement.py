@@ -44,7 +44,7 @@ _PATTERNS_BY_ROLE = {
     "model.*_size model.num_* model.base.* "
     "model.sft.* task.params.solution model.initializer_range model.rope_theta model.tie_embeddings",
     SettingRole.none: "seed scale algorithm.* optim.* trainer.* tracking.* program.* resources.* "
-    "task.data.* task.threshold_confirmed task.scores_confirmed model.others.* "
+    "task.data.* task.threshold_confirmed model.others.* "
     "model.lora_* model.base_seed rollout.n rollout.prompts_per_step rollout.refresh_every evaluation.every "
     "rollout.score_problems rollout.resample_ahead evaluation.greedy "
     "evaluation.k evaluation.final_k evaluation.last_weights_k evaluation.*problems evaluation.average_power",

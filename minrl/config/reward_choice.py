@@ -1,7 +1,7 @@
 """Decides whether a method trains on the scores of a reward function, or on its own rewards for right and wrong."""
 
 from minrl.config.choices import Baseline, Normalize, Objective, Reward, Sign
-from minrl.config.schema import AlgorithmConfig, TrialConfig
+from minrl.config.schema import AlgorithmConfig
 
 
 def can_train_on_scores(algorithm: AlgorithmConfig) -> bool:
@@ -19,12 +19,6 @@ def can_train_on_scores(algorithm: AlgorithmConfig) -> bool:
         or algorithm.zero_variance_weight is not None
     )
     return _has_baseline(algorithm) and not needs_right_and_wrong
-
-
-def has_replaced_rewards(config: TrialConfig) -> bool:
-    """Whether scores replace the method's own rewards, although the user has not asked for that."""
-    has_scores = config.task.reward is not None and config.algorithm.reward is Reward.score
-    return has_scores and not config.task.scores_confirmed and not can_train_on_scores(config.algorithm)
 
 
 def needs_negative_rewards(algorithm: AlgorithmConfig) -> bool:

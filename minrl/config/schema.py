@@ -220,9 +220,6 @@ class TaskConfig:
     """A response is correct if that value is at least this. Set it, even to 1, if the reward gives partial credit."""
     threshold_confirmed: bool = field(default=False, metadata=OPERATIONAL)
     """Whether the threshold of 1 is your choice, and not only the default. `task.correct_from=1` sets it."""
-    scores_confirmed: bool = field(default=False, metadata=OPERATIONAL)
-    """Whether it is your choice that a method for right and wrong responses trains on the scores of `task.reward`.
-    `algorithm.reward=score` sets it."""
     tools: str | None = None
     """Functions that the model can call, as `file.py:function`, or several with commas. They add to the task's own."""
     environment: str | None = None

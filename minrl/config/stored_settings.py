@@ -23,6 +23,7 @@ def upgrade_settings(content: Mapping[str, Any]) -> dict[str, Any]:
             model.pop(name, None)
     if isinstance(task := upgraded["task"], dict):
         task.pop("group_lookalikes", None)
+        task.pop("scores_confirmed", None)
         if task.pop("clean_version", None) and task["reward"]:  # up to 0.8, a reward function turned the cleaning off
             task["clean"] = False
     return upgraded

@@ -97,6 +97,11 @@ def has_known_trainer(label: object) -> bool:
     return label in (RESULTS_VERSION, *_BEFORE_EXACT_LORA, *_SINCE_EXACT_LORA)
 
 
+def may_have_replaced_rewards(label: object) -> bool:
+    """Whether a release with this ``code_hash`` could train a method on scores that the user had not asked for."""
+    return label in (_FIRST_RELEASE, *_BEFORE_EXACT_LORA, *_SINCE_EXACT_LORA)
+
+
 def find_outdated_reason(environment: TrialEnvironment, read_settings: Callable[[], Mapping[str, Any]]) -> str | None:
     """Why minrl may train a stored trial differently today, for the user; None if it would not.
 

@@ -14,7 +14,6 @@ from pathlib import Path
 
 from minrl.config import needs_base_training
 from minrl.config.compose import config_to_dict
-from minrl.config.reward_choice import has_replaced_rewards
 from minrl.core.errors import ConfigError
 from minrl.core.file_hashes import hash_json
 from minrl.core.seeds import format_seed_ranges
@@ -22,8 +21,10 @@ from minrl.records.directory import TrialRecord, TrialStatus
 from minrl.records.earlier_ends import find_earlier_end
 from minrl.records.repair import read_status_despite_loss
 from minrl.records.stop_request import read_stop_request
+from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.code import use_kept_code
 from minrl.sweeps.planning.history import StoredTrial
+from minrl.sweeps.planning.recorded_settings import has_replaced_rewards
 from minrl.sweeps.planning.sameness import TrialComparer, read_stored_recipe
 from minrl.sweeps.planning.trials import PlannedTrial, with_id
 from minrl.trainer.recording.base_model import find_recorded_base_id
@@ -103,19 +104,19 @@ def pin_recorded_base_models(
     return [replace(trial, base=pinned.get(trial.base, trial.base)) for trial in trials]
 
 
-def reject_old_training(trials: Sequence[PlannedTrial], sweep_dir: Path) -> None:
+def reject_old_training(spec: SweepSpec, trials: Sequence[PlannedTrial], sweep_dir: Path) -> None:
     """Raises `ConfigError` if one of these trials has steps left that minrl can no longer take as it began."""
     stuck: dict[tuple[str, str], list[int]] = defaultdict(list)
     for trial in trials:
         folder = sweep_dir / (trial.origin or trial.directory)
-        if not _is_over(folder, trial.config.trainer.steps) and (reason := _why_not_trainable(trial, folder)):
+        if not _is_over(folder, trial.config.trainer.steps) and (reason := _why_not_trainable(spec, trial, folder)):
             stuck[reason, trial.identity.variant].append(trial.identity.seed)
     if not stuck:
         return
     (reason, variant), seeds = next(iter(stuck.items()))
     # Other variants share the command only if it replaces no further trial of theirs.
     options = f"--variants {','.join(dict.fromkeys(name for (_, name), found in stuck.items() if found == seeds))}"
-    if not any(has_replaced_rewards(trial.config) for trial in trials if trial.identity.variant == variant):
+    if not any(has_replaced_rewards(spec, trial) for trial in trials if trial.identity.variant == variant):
         options += f" --seeds {format_seed_ranges(sorted(set(seeds))).replace(' ', '')}"
     raise ConfigError(
         f"{variant}, seed {seeds[0]} cannot continue, because {reason}. Its results stay readable. "
@@ -135,8 +136,8 @@ def reject_hidden_edits(trials: Sequence[PlannedTrial], stored: Sequence[StoredT
             )
 
 
-def _why_not_trainable(trial: PlannedTrial, folder: Path) -> str | None:
-    if has_replaced_rewards(trial.config):
+def _why_not_trainable(spec: SweepSpec, trial: PlannedTrial, folder: Path) -> str | None:
+    if has_replaced_rewards(spec, trial):
         return "minrl 0.7 trained it on the scores of task.reward instead of its own rewards"
     with use_kept_code(trial):
         if has_trained_on_lookalikes(folder, trial.config):

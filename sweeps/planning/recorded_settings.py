@@ -11,8 +11,9 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from minrl.config import TrialConfig
+from minrl.config.choices import Reward
 from minrl.config.compose import check_override_key, compose, override_key
-from minrl.config.reward_choice import has_replaced_rewards
+from minrl.config.reward_choice import can_train_on_scores
 from minrl.config.schema import default_settings
 from minrl.core.errors import ConfigError
 from minrl.records.plan import Plan, make_cell_key
@@ -62,6 +63,20 @@ def apply_recorded_settings(
     ]
 
 
+def has_replaced_rewards(spec: SweepSpec, trial: PlannedTrial) -> bool:
+    """Whether scores replace the method's own rewards, as up to minrl 0.7, although the user has not asked for that."""
+    if not _needs_choice_of_scores(trial.config):
+        return False
+    overrides = spec.list_trial_overrides(trial.identity.variant, trial.identity.axes)
+    return compose(list(filter(_is_valid, overrides))).algorithm.reward is not Reward.score
+
+
+def _needs_choice_of_scores(config: TrialConfig) -> bool:
+    """Whether the trial trains on scores, which its method does today only if the user asks for them."""
+    has_scores = config.task.reward is not None and config.algorithm.reward is Reward.score
+    return has_scores and not can_train_on_scores(config.algorithm)
+
+
 def _select_changes(cell: RecordedCell, keeps_rewards: bool) -> list[ChangedDefault]:
     """Replaced rewards were a bug. They are kept only so that their finished trials stay in the study."""
     drops_rewards = cell.has_replaced_rewards and not keeps_rewards
@@ -101,7 +116,8 @@ def _read_recorded_cells(
             config = stored.config
         if config is not None and get_trial_trainer(config) == spec.trainer:
             changes = find_changed_defaults(_copy_seeds(config, today[cell]), today[cell])
-            cells[cell] = RecordedCell(plan["variants"][entry["variant"]], changes, has_replaced_rewards(config))
+            is_replaced = _needs_choice_of_scores(config) and today[cell].algorithm.reward is not Reward.score
+            cells[cell] = RecordedCell(plan["variants"][entry["variant"]], changes, is_replaced)
     return cells
 
 

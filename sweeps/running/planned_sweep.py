@@ -197,7 +197,7 @@ def match_sweep(
         trial for trial in sweep.trials if choices.selection.includes(trial.identity.variant, trial.identity.seed)
     ]
     if not choices.only_evaluates:
-        reject_old_training(selected, history.sweep_dir)
+        reject_old_training(spec, selected, history.sweep_dir)
     if choices.accept_edits:
         review_edits(sweep, trains_here=True)  # rejects a name that no trial has used
     return sweep

@@ -65,6 +65,11 @@ def test_no_new_trial_trains_on_replaced_rewards(submit):
     write_plan(submission.sweep_dir, plan)
     with pytest.raises(ConfigError, match=r"scores of task\.reward.*--retrain --variants"):
         plan_sweep(submission.with_choices(added_seeds=(9,)))
+    chosen = {name: (*overrides, "algorithm.reward=score") for name, overrides in variants.items()}
+    kept = plan_sweep(
+        replace(submission, spec=replace(submission.spec, variants=chosen)).with_choices(added_seeds=(9,))
+    )
+    assert {trial.config.algorithm.reward for trial in kept.trials} == {Reward.score}
     retrained = plan_sweep(submission.with_choices(retrain=ALL_TRIALS))
     assert {trial.config.algorithm.reward for trial in retrained.trials} == {Reward.pm1}
     added = replace(submission.spec, variants={"new": variants["right_only"]})

@@ -14,7 +14,6 @@ _NEVER_KEPT = (
     "model.base_seed",
     "model.chat_template",
     "resources",
-    "task.scores_confirmed",
     "task.threshold_confirmed",
     "trainer.stop_at",
     "trainer.stop_below",

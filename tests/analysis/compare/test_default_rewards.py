@@ -12,6 +12,7 @@ from minrl.analysis.compare.brief import build_brief
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.notes import NoteKind
 from minrl.analysis.runs.archive import read_archive
+from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.settings import list_ablation_pairs
 from minrl.records.result_versions import RESULTS_VERSION
 
@@ -25,6 +26,16 @@ def with_function(runs, trains_on_score, **settings):
     """The runs as if a reward function had graded them. `trains_on_score` selects those with that reward."""
     rewards = runs.runs["algorithm.reward"].astype(object).mask(trains_on_score, "score")
     return replace(runs, runs=runs.runs.assign(**{"task.reward": "mine.py:f", "algorithm.reward": rewards}, **settings))
+
+
+def read_from_old_release(runs, tmp_path, trains_on_score, **settings):
+    """Like `with_function`, from an archive of minrl 0.7 or 0.8, and then from one that today's release makes of it."""
+    runs = with_function(runs, trains_on_score, **{"code_hash": "e8933508c950ba8b", **settings})
+    for name in ("old.zip", "new.zip"):
+        write_archive(tmp_path / name, [runs], ["val/*", "reward/*"])
+        [runs] = read_archive(tmp_path / name)
+    assert "task.scores_confirmed" not in runs.runs
+    return runs
 
 
 def have_baseline(runs):
@@ -52,14 +63,17 @@ def find_named_variants(runs):
     return [note.variants for note in notes if note.kind is NoteKind.replaced_rewards]
 
 
-def test_a_comparison_names_runs_whose_rewards_were_replaced(runs):
+def test_a_comparison_names_runs_whose_rewards_were_replaced(runs, tmp_path):
     every_run = runs.runs["variant"].notna()
-    former = with_function(runs, every_run)
+    former = read_from_old_release(runs, tmp_path, every_run)
     assert find_named_variants(former) == [("reinforce",)]
     comparisons = Comparisons([former])
     assert "task.reward" in str(build_brief(comparisons, compare_with_baseline(comparisons, "grpo")))
-    assert find_named_variants(with_function(runs, have_baseline(runs))) == []
-    assert find_named_variants(with_function(runs, every_run, **{"task.scores_confirmed": True})) == []
+    assert find_named_variants(read_from_old_release(runs, tmp_path, have_baseline(runs))) == []
+    assert (
+        find_named_variants(read_from_old_release(runs, tmp_path, every_run, **{"task.scores_confirmed": True})) == []
+    )
+    assert find_named_variants(read_from_old_release(runs, tmp_path, every_run, code_hash=RESULTS_VERSION)) == []
 
 
 def with_new_grpo(runs):
@@ -69,8 +83,8 @@ def with_new_grpo(runs):
     return replace(runs, runs=runs.runs.assign(code_hash=labels, origin=is_new.map({True: "a digest"})))
 
 
-def test_runs_with_replaced_rewards_get_no_verdict_against_new_ones(runs):
-    former = with_function(runs, runs.runs["variant"].notna())
+def test_runs_with_replaced_rewards_get_no_verdict_against_new_ones(runs, tmp_path):
+    former = read_from_old_release(runs, tmp_path, runs.runs["variant"].notna())
     before = Comparisons([former]).difference("reinforce", "grpo", "accuracy_late")
     mixed = with_new_grpo(former)
     after = Comparisons([mixed]).difference("reinforce", "grpo", "accuracy_late")

@@ -1,4 +1,4 @@
-"""Claims files and settings of earlier releases are still read."""
+"""The runs and settings of the first release still work with today's commands."""
 
 from pathlib import Path
 
@@ -7,12 +7,17 @@ import pytest
 from minrl import open_study
 from minrl.analysis.claims.claims_file import load_claims
 from minrl.config.compose import compose
+from minrl.core.errors import ConfigError
 from minrl.dashboards.documents.session import DashboardSession
 from tests.compatibility.conftest import Stored
 
 CLAIMS = """
 roles: {RAFT: raft, GRPO: grpo}
 reference: {rollout.n: 4}
+relevant:
+  score: {difference: 0.02, because: two points}
+  kl_late: {difference: 0.01, because: one per cent}
+  crossover_step: {difference: 1, because: one step}
 questions: {only: Is it enough}
 claims:
   - id: 1
@@ -30,11 +35,13 @@ claims:
 """
 
 
-def test_a_claims_file_with_margins(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    (tmp_path / "claims.yaml").write_text(CLAIMS)
-    (claim,) = load_claims(tmp_path / "claims.yaml").claims
-    assert [test.relevant for test in claim.tests] == [0.02, 0.05, 0.02, 0.01, 1]
-    assert "`relevant` now sets the smallest difference" in capsys.readouterr().err
+def test_a_claims_file_with_only_margins_is_told_what_it_lacks(tmp_path: Path) -> None:
+    file = tmp_path / "claims.yaml"
+    file.write_text(CLAIMS)
+    assert [test.relevant for test in load_claims(file).claims[0].tests] == [0.02, 0.05, 0.02, 0.01, 1]
+    file.write_text(CLAIMS[: CLAIMS.index("relevant:")] + CLAIMS[CLAIMS.index("questions:") :])
+    with pytest.raises(ConfigError, match="relevant"):
+        load_claims(file)
 
 
 def test_verdicts_on_runs_that_differ_in_more_than_a_claim_asks(stored: Stored, tmp_path: Path) -> None:
