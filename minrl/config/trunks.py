@@ -2,14 +2,17 @@
 
 That variant's training up to this step is a trunk. A trial that continues it is a fork. When a trial is planned, the
 settings in which its trunks differ from it are stored in `trainer.trunks`. Its configuration is then complete alone.
+
+`sweeps.planning.forks` plans them, and `trainer.trial.trunks` trains them. The code between only passes a `ForkPlan`
+on. Code that must cover all that a trial's result rests on uses `config.trainings`.
 """
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from minrl.config.choices import OPTIMIZERS, Baseline
+from minrl.config.choices import OPTIMIZERS, Baseline, EngineBackend, GeneratorBackend
 from minrl.config.compose import config_from_dict, config_to_dict, flatten_config
 from minrl.config.schema import START_FROM_KEY, TrialConfig, find_trunk_references
 from minrl.core.errors import ConfigError
@@ -17,6 +20,8 @@ from minrl.core.errors import ConfigError
 _INHERITED_PREFIXES = ("model.", "evaluation.", "optim.optimizer")  # a fork has these settings of its trunk
 _NOT_INHERITED_PREFIXES = ("model.others.", "model.lora_merge")
 _CUSTOM_OPTIMIZER_PREFIXES = ("optim.weight_decay", "optim.beta")
+
+type StoredForkPlan = tuple[Sequence[int], Sequence[tuple[str, Sequence[int]]]]
 
 
 class Trunk(NamedTuple):
@@ -40,6 +45,25 @@ class ForkPlan(NamedTuple):
     leaves_after_trunk: bool = False
     leaves_while_waiting: bool = False
     retraining: str = ""
+
+    @classmethod
+    def from_stored(cls, stored: StoredForkPlan) -> ForkPlan:
+        own, by_label = stored
+        return cls(tuple(own), tuple((label, tuple(steps)) for label, steps in by_label))
+
+    def to_stored(self) -> StoredForkPlan:
+        """The steps, as a submission records them. A runner adds the rest."""
+        return self.own, self.by_label
+
+    def keeps_trunk_in_memory(self, config: TrialConfig) -> bool:
+        """Whether the trial may train a trunk whose models would stay in its process."""
+        trunks = [trunk.config for trunk in list_trunks_recursively(config)]
+        return any(map(_keeps_models_in_memory, [*trunks, config] if self.own else trunks))
+
+    def for_process(self, config: TrialConfig, gives_way: bool) -> ForkPlan:
+        """gives_way: other trials can run in place of this one while it would wait for a trunk."""
+        leaves = self.keeps_trunk_in_memory(config)
+        return self._replace(leaves_after_trunk=leaves, leaves_while_waiting=leaves and gives_way)
 
 
 NO_FORKS = ForkPlan()
@@ -95,6 +119,11 @@ def is_inherited_from_trunk(fork: TrialConfig, key: str) -> bool:
     if fork.optim.optimizer not in OPTIMIZERS and key.startswith(_CUSTOM_OPTIMIZER_PREFIXES):
         return True
     return key.startswith(_INHERITED_PREFIXES) and not key.startswith(_NOT_INHERITED_PREFIXES)
+
+
+def _keeps_models_in_memory(config: TrialConfig) -> bool:
+    uses_vllm = config.rollout.backend is GeneratorBackend.vllm
+    return uses_vllm or config.engine.backend is EngineBackend.deepspeed or config.resources.gpus > 0
 
 
 def _diff_config_dicts(settings: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:

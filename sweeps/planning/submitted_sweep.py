@@ -173,12 +173,11 @@ def load_submitted_trials(record: SubmissionRecord, sweep_dir: Path, folder: Pat
         entry, submitted = record.entries[name], record.trials[name]
         if repr(submitted.code) not in copies:
             copies[repr(submitted.code)] = load_code(sweep_dir, submitted.code, folder)
-        own_forks, other_forks = submitted.forks
         trial = PlannedTrial(
             TrialIdentity(record.plan["name"], entry["variant"], entry["seed"], entry["trial_id"], entry["axes"]),
             with_seeds(_move_to_folder(config, folder), entry["seed"], submitted.base_seed),
             submitted.base,
-            forks=ForkPlan(tuple(own_forks), tuple((label, tuple(steps)) for label, steps in other_forks)),
+            forks=ForkPlan.from_stored(submitted.forks),
             code=copies[repr(submitted.code)],
             origin=submitted.origin,
             has_weights=entry.get("has_weights", True),

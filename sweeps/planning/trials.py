@@ -5,7 +5,6 @@ Trials are ordered by seed, so that a sweep that stops halfway has all variants 
 
 import math
 import time
-from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -16,9 +15,9 @@ from minrl.config import TrialConfig, needs_base_training
 from minrl.config.compose import flatten_config
 from minrl.config.run_names import RunDescription, format_run_descriptions
 from minrl.config.schema import TRUNKS_KEY, find_trunk_references
-from minrl.config.trunks import NO_FORKS, ForkPlan, embed_trunk_configs
+from minrl.config.trunks import NO_FORKS, ForkPlan
 from minrl.core.code_copy import CodeCopy
-from minrl.core.errors import ConfigError, did_you_mean
+from minrl.core.errors import ConfigError
 from minrl.core.files import RUNS_FORMAT_VERSION
 from minrl.core.masking import MASK, find_secrets, is_masked
 from minrl.records.directory import TrialIdentity
@@ -30,6 +29,7 @@ from minrl.records.plan import write_plan as write_plan
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.grid.overrides import format_override as format_override
 from minrl.sweeps.grid.values import MAX_TRIALS
+from minrl.sweeps.planning.forks import resolve_forks
 from minrl.sweeps.planning.shared_evaluation import (
     check_shared_evaluation_limits,
     choose_evaluation_temperature,
@@ -140,7 +140,7 @@ def expand_to_trials(
             f"{spec.source}: these are {num_trials:,} trials, and a sweep has {MAX_TRIALS:,} at most: split it"
         )
     cells = _collect_distinct_cells(spec, spec.trainer.build_cells(spec, trial_seeds, missing, runs_dir))
-    cells = _resolve_variant_references(spec, _evaluate_alike(spec, cells))
+    cells = resolve_forks(spec, _evaluate_alike(spec, cells))
     by_cell = [_build_trials(spec, cell) for cell in cells]
     trials = [by_seed[seed] for seed in trial_seeds for by_seed in by_cell]
     _reject_equal_trials(spec, trials)
@@ -207,53 +207,6 @@ def sort_by_priority(spec: SweepSpec, trials: Iterable[PlannedTrial]) -> list[Pl
     """Sorts trials of the variants in `priority` first, in this order. The order of the others does not change."""
     priorities = {variant: index for index, variant in enumerate(spec.priority)}
     return sorted(trials, key=lambda trial: priorities.get(trial.identity.variant, len(priorities)))
-
-
-def _resolve_variant_references(spec: SweepSpec, cells: list[GridCell]) -> list[GridCell]:
-    """Resolves ``VARIANT@STEP`` to that variant at the same seed and the same values of the axes."""
-    if not any(find_trunk_references(config) for cell in cells for config in cell.configs.values()):
-        return cells
-    cells_by_key = {(cell.variant, repr(cell.axes)): cell for cell in cells}
-    fork_steps: dict[tuple[str, str], set[int]] = defaultdict(set)
-
-    def find_trunk_key(label: str, cell: GridCell) -> tuple[str, str] | None:
-        options = [other for other in cells if other.variant == label]
-        matching = [other for other in options if other.axes.items() <= cell.axes.items()] or options
-        return (label, repr(matching[0].axes)) if len(matching) == 1 else None
-
-    def require_trunk_key(label: str, cell: GridCell) -> tuple[str, str]:
-        if label not in spec.variants:
-            raise ConfigError(f"there is no variant {label!r}{did_you_mean(label, list(spec.variants))} to start from")
-        if (key := find_trunk_key(label, cell)) is None:
-            axes = " and ".join(spec.get_variant_axes(label))
-            raise ConfigError(f"it needs {label}, which has several values of {axes}: give both the same values")
-        return key
-
-    def resolve_config(cell: GridCell, seed: int, dependents: tuple[str, ...] = ()) -> TrialConfig:
-        def resolve_trunk(label: str) -> TrialConfig:
-            if label in (*dependents, cell.variant):
-                raise ConfigError(f"{label} would need itself: name a variant that does not depend on it")
-            return resolve_config(cells_by_key[require_trunk_key(label, cell)], seed, (*dependents, cell.variant))
-
-        for label, step in find_trunk_references(cell.configs[seed]).values():
-            fork_steps[require_trunk_key(label, cell)].add(step)
-        return embed_trunk_configs(cell.configs[seed], resolve_trunk)
-
-    def resolve_cell(cell: GridCell) -> GridCell:
-        try:
-            return replace(cell, configs={seed: resolve_config(cell, seed) for seed in cell.configs})
-        except ConfigError as error:
-            raise ConfigError(f"{spec.source}: variant {cell.variant}: {error}") from error
-
-    def with_forks(cell: GridCell) -> GridCell:
-        by_label = {
-            key[0]: tuple(sorted(stops)) for key, stops in fork_steps.items() if key == find_trunk_key(key[0], cell)
-        }
-        cell_steps = tuple(sorted(fork_steps.get((cell.variant, repr(cell.axes)), ())))
-        return replace(cell, forks=ForkPlan(cell_steps, tuple(by_label.items())))
-
-    resolved = [resolve_cell(cell) for cell in cells]  # this fills in the steps that `with_forks` reads
-    return [with_forks(cell) for cell in resolved]
 
 
 def _build_trials(spec: SweepSpec, cell: GridCell) -> dict[int, PlannedTrial]:

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any
 
 from minrl.config import TrialConfig, needs_base_training
-from minrl.config.choices import EngineBackend, GeneratorBackend
-from minrl.config.trunks import NO_FORKS, ForkPlan, list_trunks_recursively
+from minrl.config.trainings import list_trainings
+from minrl.config.trunks import NO_FORKS, ForkPlan
 from minrl.core.code_copy import CodeCopy
 from minrl.core.errors import MachineError, NewProcessError, RankDiedError, ServiceError
 from minrl.core.nonfatal import warn_on_error
@@ -111,29 +111,16 @@ class TrialJob:
     def needs_new_process(self) -> bool:
         """Whether the next trial needs another process. This one keeps GPU memory, or the traces of custom code."""
         labels = [*self.inputs, *(label for evaluation in self.evaluations for label in evaluation.inputs)]
-        configs = [self.config, *(trunk.config for trunk in list_trunks_recursively(self.config))]
+        configs = list_trainings(self.config)
         imports_code = any(label.startswith(MODULE_PREFIX) for label in labels) or (
             bool(self.code) and any(map(has_custom_code, configs))
         )
-        return bool(self.config.resources.gpus) or imports_code or self.leaves_after_trunk
-
-    @property
-    def leaves_after_trunk(self) -> bool:
-        """Whether the trial may train a trunk whose models would stay in its process."""
-        trunks = [trunk.config for trunk in list_trunks_recursively(self.config)]
-        if self.forks.own:
-            trunks.append(self.config)
-        return any(map(_keeps_models_in_memory, trunks))
+        return bool(self.config.resources.gpus) or imports_code or self.forks.keeps_trunk_in_memory(self.config)
 
     @property
     def trained_base(self) -> str | None:
         """The id of the base model that the driver trains for this trial; None if it starts from a given model."""
         return self.base if needs_base_training(self.config.model) else None
-
-
-def _keeps_models_in_memory(config: TrialConfig) -> bool:
-    uses_vllm = config.rollout.backend is GeneratorBackend.vllm
-    return uses_vllm or config.engine.backend is EngineBackend.deepspeed or config.resources.gpus > 0
 
 
 class TrialRunner:
@@ -169,8 +156,7 @@ class TrialRunner:
         self._code.enter_context(job.trainer.use_code(job.code))
         if job.code_folder is not None:
             set_code_search_folder(job.code_folder)
-        leaves = job.leaves_after_trunk
-        forks = job.forks._replace(leaves_after_trunk=leaves, leaves_while_waiting=leaves and gives_way)
+        forks = job.forks.for_process(job.config, gives_way)
         bases_dir = self._storage.bases_dir
         self._attempt = Attempt(job.config, job.identity, path, bases_dir, job.tracking, job.base, forks, launcher)
         self._statuses = self._train_and_evaluate(job.trainer.train(self._attempt))
