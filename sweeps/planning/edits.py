@@ -5,19 +5,12 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import cache, cached_property
 from pathlib import Path
 from typing import NamedTuple
 
-from minrl.core.code_copy import CodeCopy, read_from_copy
+from minrl.core.code_copy import CodeCopy
 from minrl.core.errors import ConfigError, did_you_mean
-from minrl.core.file_versions import (
-    MAX_READ_BYTES,
-    matches_version,
-    read_file_version,
-    read_file_versions,
-    remove_version_detail,
-)
+from minrl.core.file_versions import MAX_READ_BYTES, read_file_versions
 from minrl.records.origin import ABSENT, Origin, read_origin, start_histories
 from minrl.records.origin_differences import (
     AcceptedEdit,
@@ -36,20 +29,12 @@ from minrl.records.submissions import load_code
 from minrl.sweeps.planning.code import get_files_key, use_kept_code
 from minrl.sweeps.planning.history import SweepHistory
 from minrl.sweeps.planning.ledger import list_trial_folders
+from minrl.sweeps.planning.present_project import PresentProject, omit_libraries
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.sweeps.planning.unseen_edits import list_new_shards, list_stale_caches
+from minrl.sweeps.planning.unseen_edits import list_stale_caches
 from minrl.trainer.recording.added_functions import has_only_gained_functions
-from minrl.trainer.recording.origin_recorder import (
-    LIBRARIES,
-    describe_project,
-)
-from minrl.trainer.recording.packages import SiteFolder, read_package_versions
-from minrl.trainer.recording.project_files import (
-    ProjectFile,
-    locate_project_file,
-    name_project_file,
-    read_project_files,
-)
+from minrl.trainer.recording.origin_recorder import LIBRARIES
+from minrl.trainer.recording.project_files import locate_project_file, name_project_file
 
 ACCEPT_EDIT = "--accept-edit"
 
@@ -106,10 +91,7 @@ class ProjectEdits:
         self._last = next(iter(history.submissions), None)
         self._planned = {entry["directory"] for entry in (history.plan or EMPTY_PLAN)["trials"]}
         self._earlier_edits = read_accepted_edits(history.plan)
-        self._root: Path | None = None
-        self._get_site = cache(SiteFolder)
-        self._setups: dict[str, dict[str, str]] = {}
-        self._versions: dict[tuple[str, bytes | None], str | None] = {}
+        self._project = PresentProject()
 
     def accepts_edits(self, folder: Path, trial: PlannedTrial, relatives: Collection[str] | None) -> bool:
         """Whether the trial in this folder stands for `trial`, although its inputs have other bytes now.
@@ -123,7 +105,7 @@ class ProjectEdits:
         may_accept = bool(self._accept) and folder.name in self._planned
         if not (files.hashes_comments or may_accept or self._earlier_edits) or (origin := read_origin(folder)) is None:
             return False
-        root = self._find_root(trial)
+        root = self._project.find_root(trial)
         with use_kept_code(trial):
             paths = files.list_recipe_files()
             names = {name_project_file(path, root) for path in paths}
@@ -134,7 +116,7 @@ class ProjectEdits:
         is_sampled = any(os.path.isfile(path) and os.path.getsize(path) > MAX_READ_BYTES for path in paths)
         if files.hashes_comments and not names <= origin.named:
             return False
-        present = Origin(start_histories(versions), start_histories(_without_libraries(setup)))
+        present = Origin(start_histories(versions), start_histories(omit_libraries(setup)))
         started = TrialOrigin("", Origin(origin.files, origin.setup))
         if not self._list_differing(started, present, ()):
             return files.hashes_comments and not is_sampled
@@ -149,7 +131,10 @@ class ProjectEdits:
         """
         named = self._list_named_files(trials).union(*(entry.origin.named for entry in kept)) if kept else frozenset()
         further = self._list_further_files(kept)
-        present = [replace(self._describe_present(entry, further, compares_libraries), named=named) for entry in kept]
+        present = [
+            replace(self._project.describe_origin(entry.trial, entry.origin, further, compares_libraries), named=named)
+            for entry in kept
+        ]
         caches = self._list_stale_caches(trials, kept)
         self._check_accepted_names(kept, [cache.source for cache in caches])
         without_effect = [*self._list_edits_without_effect(kept), *self._list_added_functions(kept, present)]
@@ -174,12 +159,12 @@ class ProjectEdits:
         """A retired trial may have written them."""
         if not trials:
             return []
-        root, folders = self._find_root(trials[0]), {entry.trial.directory for entry in kept}
+        root, folders = self._project.find_root(trials[0]), {entry.trial.directory for entry in kept}
         retired = (read_origin(folder) for folder in list_trial_folders(self._sweep_dir) if folder.name not in folders)
         origins = [*(entry.origin for entry in kept), *filter(None, retired)]
 
         def read_version(name: str) -> str:
-            return self._read_version(locate_project_file(name, root), {}) or ABSENT
+            return self._project.read_version(locate_project_file(name, root), {}) or ABSENT
 
         caches = list_stale_caches(origins, read_version)
         next_trial = Origin(start_histories({cache.name: read_version(cache.name) for cache in caches}))
@@ -213,7 +198,7 @@ class ProjectEdits:
         for trial in {get_files_key(trial): trial for trial in trials}.values():
             with use_kept_code(trial):
                 paths.update(trial.files.list_named_files())
-        return frozenset(name_project_file(path, self._find_root(trials[0])) for path in paths)
+        return frozenset(name_project_file(path, self._project.find_root(trials[0])) for path in paths)
 
     @staticmethod
     def _list_differing(
@@ -226,45 +211,11 @@ class ProjectEdits:
         """The files that may be new to a trial: those that others have read, and those that the user accepts."""
         if not kept:
             return set()
-        root = self._find_root(kept[0].trial)
+        root = self._project.find_root(kept[0].trial)
         paths = [path for value in self._accept for path in (Path(value).expanduser(), root / value)]
         accepted = (file for path in paths for file in (path, *path.rglob("*")) if file.is_file())
         read = {name for entry in kept if not entry.origin.is_whole_project for name in entry.origin.files}
         return read | {name_project_file(file, root) for file in accepted}
-
-    def _describe_present(self, entry: KeptTrial, further: Collection[str], compares_libraries: bool) -> Origin:
-        """The origin that the trial would get now, if it read the same files, and those of `further` that are new."""
-        trial, stored = entry.trial, entry.origin
-        inputs, root = trial.files, self._find_root(trial)
-        if stored.is_whole_project:
-            with read_from_copy(trial.code):
-                named = [*inputs.list_named_files(), *inputs.list_named_folders()]
-                origin, _ = describe_project(root, named, self._project_files)
-        else:
-            if trial.identity.point not in self._setups:
-                with use_kept_code(trial):
-                    self._setups[trial.identity.point] = inputs.describe_setup()
-            shards = list_new_shards(stored, root)
-            paths = {name: locate_project_file(name, root) for name in {*stored.files, *further, *shards}}
-            versions = {name: self._read_version(paths[name], trial.code) for name in stored.files}
-            # A file outside the project may be on another machine, or temporary.
-            files = {name: version or ABSENT for name, version in versions.items() if version or name[0] not in "/~"}
-            new = {
-                name: self._read_version(paths[name], {}) for name in paths.keys() - files if stored.lacks_file(name)
-            }
-            files |= {name: version for name, version in new.items() if version}
-            origin = Origin(start_histories(files), start_histories(self._setups[trial.identity.point]))
-        setup = {name: history for name, history in origin.setup.items() if compares_libraries or name not in LIBRARIES}
-        packages = read_package_versions(stored.packages, root, self._get_site) if compares_libraries else {}
-        setup = {name: history for name, history in setup.items() if name not in stored.packages}
-        return replace(origin, setup=setup | start_histories(packages), packages=stored.packages)
-
-    def _read_version(self, path: str, code: CodeCopy) -> str | None:
-        key = path, code.get(path)
-        if key not in self._versions:
-            with read_from_copy(code):
-                self._versions[key] = read_file_version(path)
-        return self._versions[key]
 
     def _list_edits_without_effect(self, kept: Sequence[KeptTrial]) -> Iterator[AcceptedEdit]:
         """The edits of copied modules after which trials are kept: comments, layout and unused functions."""
@@ -275,10 +226,12 @@ class ProjectEdits:
                 continue
             earlier_code = self._load_last_code(trial)
             for path in trial.code:
-                name = name_project_file(path, self._find_root(trial))
+                name = name_project_file(path, self._project.find_root(trial))
                 versions = {version for _, version in entry.origin.files.get(name, ())}
                 versions |= {
-                    self._read_version(path, code) or ABSENT for code in (trial.code, earlier_code) if path in code
+                    self._project.read_version(path, code) or ABSENT
+                    for code in (trial.code, earlier_code)
+                    if path in code
                 }
                 if len(versions) > 1:
                     ids_by_edit[name, tuple(sorted(versions))].append(trial.identity.trial_id)
@@ -295,8 +248,8 @@ class ProjectEdits:
                     for version in sorted(versions - {now.files[name][0][1]}):
                         ids_by_edit[name, version, now.files[name][0][1]].append(entry.trial.identity.trial_id)
         for (name, earlier, version), ids in ids_by_edit.items():
-            path = locate_project_file(name, self._find_root(kept[0].trial))
-            if self._read_version(path, {}) == version and has_only_gained_functions(path, earlier):
+            path = locate_project_file(name, self._project.find_root(kept[0].trial))
+            if self._project.read_version(path, {}) == version and has_only_gained_functions(path, earlier):
                 yield AcceptedEdit(name, (earlier, version), tuple(ids))
 
     def _load_last_code(self, trial: PlannedTrial) -> CodeCopy:
@@ -306,26 +259,15 @@ class ProjectEdits:
                 return load_code(self._sweep_dir, self._last.trials[trial.directory].code, self._folder)
         return {}
 
-    @cached_property
-    def _project_files(self) -> Mapping[str, ProjectFile]:
-        assert self._root is not None
-        with read_from_copy({}):
-            return read_project_files(self._root)
-
-    def _find_root(self, trial: PlannedTrial) -> Path:
-        self._root = self._root or trial.files.root
-        return self._root
-
     def _is_accepted_now(self, name: str) -> bool:
         return any(self._matches(value, name) for value in self._accept)
 
     def _matches(self, value: str, name: str) -> bool:
         """Whether a value of the option is this name as minrl prints it, or the path of this file or of its folder."""
-        assert self._root is not None
         path = Path(os.path.expanduser(value))
         return value == name or (
             path.exists()
-            and Path(locate_project_file(name, self._root)).is_relative_to(path.resolve())
+            and Path(locate_project_file(name, self._project.root)).is_relative_to(path.resolve())
             and name not in LIBRARIES
         )
 
@@ -336,7 +278,7 @@ class ProjectEdits:
         further = self._list_further_files(kept) - names
         names |= {name for name in further if any(entry.origin.lacks_file(name) for entry in kept)}
         if any(entry.origin.is_whole_project for entry in kept):
-            names |= self._project_files.keys()
+            names |= self._project.files.keys()
         for value in self._accept:
             if not names:
                 raise ConfigError(
@@ -348,35 +290,6 @@ class ProjectEdits:
                     f"{ACCEPT_EDIT} {value}: no trial that stays in the sweep has used this"
                     f"{did_you_mean(value, sorted(names))}. --dry-run names the edits"
                 )
-
-
-def list_changed_data(folder: Path, trial: PlannedTrial) -> list[str]:
-    """The data, models and named files that have changed since the trial in `folder` began, by its origin."""
-    origin = read_origin(folder)
-    if origin is None:
-        return []
-    root = trial.files.root
-    with use_kept_code(trial):
-        versions: dict[str, str | None] = {**trial.files.describe_setup()}
-        paths = trial.files.list_named_files()
-        versions |= {name_project_file(path, root): read_file_version(str(path)) for path in paths}
-    recorded = {name: history[0][1] for name, history in origin.histories.items() if name not in LIBRARIES}
-    return [
-        name for name, version in versions.items() if name in recorded and not matches_version(recorded[name], version)
-    ]
-
-
-def has_present_inputs(origin: Origin, trial: PlannedTrial) -> bool:
-    """Whether the origin has the present version of all the trial's data, local models and code, under any name."""
-    with use_kept_code(trial):
-        versions = {read_file_version(str(path)) for path in trial.files.list_recipe_files()}
-        versions.update(_without_libraries(trial.files.describe_setup()).values())
-    recorded = {history[0][1] for history in origin.histories.values()}
-    return all(version and not recorded.isdisjoint((version, remove_version_detail(version))) for version in versions)
-
-
-def _without_libraries(versions: Mapping[str, str]) -> dict[str, str]:
-    return {name: version for name, version in versions.items() if name not in LIBRARIES}
 
 
 def _list_open_edits(

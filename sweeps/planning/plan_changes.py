@@ -18,9 +18,10 @@ from minrl.records.directory import TrialRecord
 from minrl.records.plan import EMPTY_PLAN
 from minrl.records.search import read_search_record
 from minrl.records.submissions import hash_code, read_submissions
-from minrl.sweeps.planning.edits import ACCEPT_EDIT, EditReview, list_changed_data
+from minrl.sweeps.planning.edits import ACCEPT_EDIT, EditReview
 from minrl.sweeps.planning.history import read_stored_trial
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_trial_rows
+from minrl.sweeps.planning.present_project import list_changed_data
 from minrl.sweeps.planning.retraining import RETRAIN
 from minrl.sweeps.planning.sameness import read_stored_recipe
 from minrl.sweeps.planning.trials import PlannedTrial, read_plan

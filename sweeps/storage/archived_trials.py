@@ -26,8 +26,8 @@ from minrl.records.plan import EMPTY_PLAN
 from minrl.records.search import SearchResult
 from minrl.records.tracking.sending import MAX_PARAM_LENGTH
 from minrl.records.upgrade import find_outdated_reason
-from minrl.sweeps.planning.edits import has_present_inputs
 from minrl.sweeps.planning.plan_settings import read_planned_configs, read_planned_inputs, with_seeds
+from minrl.sweeps.planning.present_project import has_present_inputs
 from minrl.sweeps.planning.sameness import list_reuse_obstacles
 from minrl.sweeps.planning.search_results import measure_trial
 from minrl.sweeps.planning.trials import PlannedTrial
