@@ -62,8 +62,8 @@ class NumberFormat:
 
 def choose_number_format(differences: Iterable[PairedDifference]) -> NumberFormat:
     """The format for these differences at one endpoint."""
-    # Small percentages look like shares, so the largest values decide.
-    example = max(differences, key=lambda difference: _find_largest(difference.by_run.values()))
+    # Small percentages look like shares, so the largest values decide. A variant that is not compared has no say.
+    example = max(differences, key=lambda each: (each.has_numbers, _find_largest(each.by_run.values())))
     return NumberFormat(percentage_point_size(example), example.scale, example.unit)
 
 

@@ -22,6 +22,8 @@ from minrl.analysis.runs import Runs
 from minrl.core import keys
 from minrl.core.durations import format_rough_duration
 
+_PAUSE_IN_STEPS = 10  # a trial that logs nothing for so many of its usual steps has been stopped in between
+
 
 @dataclass(frozen=True)
 class SeedCost:
@@ -90,16 +92,17 @@ def _select_runs(source: Runs, variants: Collection[str] | None, among: Collecti
 
 
 def _compute_training_times(source: Runs) -> tuple[pd.Series[float], float]:
-    """The seconds of training by run_id, and the seconds in which any trial was training."""
-    is_training = source.metrics["key"] == keys.REWARD_ACCURACY  # an evaluation may be days later
-    by_run = source.metrics["timestamp"][is_training].groupby(source.metrics["run_id"][is_training], observed=True)
-    begins = by_run.min().sort_values()
-    ends = by_run.max().reindex(begins.index)
-    busy_seconds, busy_until = 0.0, begins.min()
-    for begin, end in zip(begins, ends, strict=True):
-        busy_seconds += max(0.0, (end - max(begin, busy_until)).total_seconds())
-        busy_until = max(busy_until, end)
-    return (ends - begins).dt.total_seconds(), busy_seconds
+    """The seconds of training by run_id, and the seconds in which any trial was training. Pauses do not count."""
+    rows = source.metrics[source.metrics["key"] == keys.REWARD_ACCURACY]  # an evaluation may be days later
+    rows = rows.sort_values("timestamp")
+    ends = (rows["timestamp"] - rows["timestamp"].min()).dt.total_seconds()
+    steps = ends.groupby(rows["run_id"], observed=True).diff()
+    usual = steps.groupby(rows["run_id"], observed=True).transform("median")
+    steps = steps.mask(steps > _PAUSE_IN_STEPS * usual, usual).fillna(0.0)
+    spans = pd.DataFrame({"begin": ends - steps, "end": ends}).sort_values("begin")
+    idle_until = np.fmax(spans["begin"], spans["end"].cummax().shift())
+    busy_seconds = float((spans["end"] - idle_until).clip(lower=0).sum())
+    return steps.groupby(rows["run_id"], observed=True).sum(), busy_seconds
 
 
 def find_reevaluation_options(source: Runs) -> tuple[int, int | None] | None:

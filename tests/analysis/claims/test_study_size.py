@@ -92,6 +92,13 @@ def test_a_seed_costs_its_training_and_its_responses(runs: Runs) -> None:
     assert (cost.training, cost.response) == pytest.approx((2 * 57, 2 * 2 / 4))
 
 
+def test_a_pause_is_no_training_time(runs: Runs) -> None:
+    pause = pd.to_timedelta((runs.metrics["step"] > 10).astype(int), unit="h")
+    paused = replace(runs, metrics=runs.metrics.assign(timestamp=runs.metrics["timestamp"] + pause))
+    assert pause.any()
+    assert estimate_seed_cost(paused).training == pytest.approx(2 * 57)
+
+
 def test_a_new_evaluation_uses_all_held_out_problems(runs: Runs, monkeypatch: pytest.MonkeyPatch) -> None:
     """With 64 responses to 192 problems, not 4 to 96, 1/32 of the responses' variance is left, 1/2 of the problems'."""
     variance = 1e-4

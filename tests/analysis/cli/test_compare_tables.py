@@ -59,3 +59,11 @@ def test_what_cannot_be_compared_is_reported_in_a_line(minrl: Minrl, arguments: 
     assert done.returncode == 2
     assert says in done.stderr
     assert len(done.stderr.strip().splitlines()) == 1
+
+
+def test_a_variant_that_is_not_compared_does_not_choose_the_unit(minrl: Minrl, tmp_path: Path) -> None:
+    rows = [f"{name},{seed},{score + seed / 100}" for name, score in (("a", 0.4), ("b", 0.45)) for seed in range(3)]
+    (tmp_path / "scores.csv").write_text("\n".join(["variant,seed,accuracy", *rows, "Total,6,2.61"]))
+    done = minrl("compare", str(tmp_path / "scores.csv"), "--against", "a")
+    assert "points above a (41.0%)" in done.stdout
+    assert ["b", "+5.0"] in [line.split()[:2] for line in done.stdout.splitlines()]
