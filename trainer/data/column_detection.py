@@ -44,6 +44,7 @@ QUESTION_COLUMNS = (
     ("prompt", "query"),
     ("instruction", "input", "text", "body"),
     CONVERSATION_COLUMNS,
+    ("content",),
 )
 ANSWER_COLUMNS = (
     (

@@ -1,5 +1,6 @@
 """Reads problems from data files directly, without `minrl data prepare`: verl's Parquet files, GSM8K and others."""
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -54,6 +55,7 @@ from minrl.trainer.data.templates import is_template
 
 SCHEMA_SAMPLE_ROWS = 20  # first rows, whose nested fields become columns
 _NO_NUMBER = "unparsable_gold"
+_FORMULA = re.compile(r"\\[a-z]|\w\s*[-+^=<>]\s*[\w{(]|[(\[].*,.*[)\]]|\d[a-z]\b|\d, +-?\d")
 
 
 def is_raw_data_file(path: Path, settings: ColumnSettings = DEFAULT_COLUMNS) -> bool:
@@ -112,9 +114,11 @@ class DataFile:
 
     @cached_property
     def text_answer_ids(self) -> set[str]:
-        """The rows that ask for a word among questions for numbers, if there are too many of them to be mistakes."""
+        """Among questions for numbers, those that ask for something else. A few words alone may be mistakes."""
         rows = [row for row in self.bad_rows if row.why == _NO_NUMBER and not describe_corrupted_number(row.answer)]
-        return {row.id for row in rows} if len({row.answer for row in rows}) >= MIN_ROWS else set()
+        answers = {row.answer for row in rows}
+        is_intended = len(answers) >= MIN_ROWS or any(map(_FORMULA.search, answers))
+        return {row.id for row in rows} if is_intended else set()
 
     def report_columns(self, roles: Mapping[str, Sequence[str]] | None = None) -> ColumnReport:
         assert self.reader is not None
@@ -131,7 +135,7 @@ class DataFile:
         return report._replace(warnings=[*report.warnings, warning])
 
     def require_valid_problems(self) -> None:
-        """Raises `ConfigError` for a bad row, unless it repeats a question or asks for a word."""
+        """Raises `ConfigError` for a bad row, unless it repeats a question or asks for no number."""
         first_copies = drop_exact_duplicates(self.problems)
         repeats = {problem.id for problem in self.problems} - {problem.id for problem in first_copies}
         for row in self.bad_rows:

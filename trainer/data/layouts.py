@@ -63,7 +63,9 @@ def complete_column_settings(
             require_whole_question(reader, {"others": [name for name in columns if name not in free]})
         except ConfigError:  # the caller reads the file with `plain`, and reports why that fails
             return False
-        if any(isinstance(parse_nested_cell(reader.read(*row).question), dict) for row in reader.sample[:1]):
+        contents = [reader.read(*row) for row in reader.sample]
+        has_answers = is_recipe or not all(is_empty_cell(content.answer) for content in contents)
+        if not has_answers or any(isinstance(parse_nested_cell(content.question), dict) for content in contents):
             return False
         return settings.choices == given.choices or _names_choices_clearly(reader)
 

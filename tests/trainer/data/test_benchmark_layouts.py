@@ -49,6 +49,18 @@ LAYOUTS = {
         f"Q1?\n{LETTERED}",
         "B",
     ),
+    "agieval": (
+        lambda n: {
+            "passage": None,
+            "question": f"Q{n}?",
+            "options": dict(zip("ABC", COLORS, strict=True)),
+            "label": "ABC"[n % 3],
+            "answer": None,
+        },
+        f"Q1?\n{LETTERED}",
+        "B",
+    ),
+    "some formulas": (lambda n: {"content": f"Q{n}?", "answer": "4a-2" if n == 1 else str(n)}, "Q1?", "4a-2"),
     "race": (
         lambda n: {"article": f"Text {n}", "question": "Why?", "options": COLORS, "answer": "ABC"[n % 3]},
         f"Text 1\nWhy?\n{LETTERED}",
