@@ -102,8 +102,8 @@ def _find_only_content(names: Sequence[str], read_rows: RowSource) -> str | None
 
 
 def _spell_cell(cell: object) -> str:
-    """The cell as text, in which 27.0 is 27."""
-    return re.sub(r"^(-?\d+)\.0$", r"\1", str(cell).strip())
+    """The cell as text, in which all white space is equal, and 27.0 is 27."""
+    return re.sub(r"^(-?\d+)\.0$", r"\1", " ".join(str(cell).split()))
 
 
 def _find_choices(columns: Sequence[str], rows: Sequence[Row], settings: ColumnSettings) -> str | list[str] | None:
