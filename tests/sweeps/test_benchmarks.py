@@ -139,6 +139,13 @@ def test_a_file_needs_only_its_path_although_training_names_columns(sweep):
     assert "Solve What is 200+1?\nits reference answer: 201" in printed
 
 
+def test_choices_need_a_grader_that_reads_letters(sweep):
+    write_rows(Path("mc.jsonl").resolve(), [{"question": "Which?", "choices": CHOICES, "answer": "B"}])
+    Path("grader.py").write_text("def grade(completions, **columns):\n    return [1.0] * len(completions)\n")
+    assert "cannot read the letter" in sweep(["mc.jsonl"], "task.params.take=last_number", code=2)
+    assert "B. twenty" in sweep({"mc": ["mc.jsonl", "task.reward=grader.py:grade"]}, "task.params.take=last_number")
+
+
 def test_the_time_counts_each_response_of_a_benchmark(sweep, monkeypatch):
     seconds = []
     speed = MeasuredSpeed(training=0.0, evaluating=1.0, rest=0.0, sweep="earlier")

@@ -138,8 +138,6 @@ class MathTask:
         if not self.keeps_rows:
             require_math_verify()
         self._take = _parse_enum_setting("take", take, ExtractionRule)
-        if self._take is ExtractionRule.last_number and any(source.has_choices for source in self._sources):
-            raise ConfigError("take=last_number cannot read the letter of a choice: write last_box or last_line")
         self._lettered: set[str] = set()  # the ids of problems with choices
         if tolerance and not is_tolerance(tolerance):
             raise ConfigError(f"tolerance={tolerance!r} is none: write 0.1 for a distance, 2% for a share, '' for none")
@@ -523,6 +521,8 @@ class MathTask:
             for row in rows
         ]
         if source.has_choices:
+            if self.uses_checker and self._take is ExtractionRule.last_number:
+                raise ConfigError("take=last_number cannot read the letter of a choice: write last_box or last_line")
             self._lettered.update(problem.id for problem in problems)
         return self._attach_file_rows(source, problems) if self.keeps_rows else problems
 
