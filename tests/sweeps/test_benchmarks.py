@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -12,9 +13,12 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents.samples import samples
 from minrl.dashboards.documents.session import DashboardSession
+from minrl.records.directory import TrialRecord
+from minrl.records.reevaluation import select_results
 from minrl.records.tracking.store import connect_to_mlflow, search_runs_by_tags
 from minrl.sweeps.file.spec import load_spec
-from minrl.sweeps.planning.estimate.duration import MeasuredSpeed
+from minrl.sweeps.planning.estimate.duration import MeasuredSpeed, estimate_seconds_left
+from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from tests.small_model import write_model, write_rows
 
 CHOICES = ["ten", "twenty", "thirty", "forty"]
@@ -168,6 +172,11 @@ def test_responses_are_saved_for_the_same_problems_and_reach_every_view(sweep, m
     exit_code, printed = minrl("sweep", "small.yaml")
     assert exit_code == 0, printed
     assert re.search(r"had no readable answer \(.*100%.*\) may explain the results on second", printed), printed
+
+    done, other = read_ledger(trained_here / "small")
+    took = select_results(TrialRecord(done.path))["second"].line.metrics["timing_s/final"]
+    waiting = replace(other, state=TrialState.interrupted, pending_evaluations=("second",))
+    assert estimate_seconds_left([done, replace(waiting, path=done.path)], 1) == pytest.approx(took)
 
     study = api.open_study("small", runs_dir=trained_here)
     table = study.samples(benchmark="second")

@@ -220,6 +220,10 @@ def _read_rows(path: Path, given: ColumnSettings, is_exact: bool, keeps_rows: bo
     system = find_system_column(columns)
     solved = is_conversation_column(str(settings.question))
     unpack_lists = not is_exact and not keeps_rows and (not given.explicit_values or reader.has_list_answers())
+    asked = (
+        reader.question.columns[-1] if settings.is_question_detected and reader.question.columns else settings.question
+    )
+    named_columns = {"question": asked, "answer": settings.answer}  # for messages
     problems, bad_rows, unpacked, with_requests, rows = [], [], {}, {}, []
     for row_label, row in reader.read_rows():
         content = reader.read(row_label, row)
@@ -244,14 +248,14 @@ def _read_rows(path: Path, given: ColumnSettings, is_exact: bool, keeps_rows: bo
             question = whole
         if keeps_rows:
             if content.fault or not question:
-                fault = content.fault or f"{path}, {row_label} has no question in {settings.question!r}"
+                fault = content.fault or f"{path}, {row_label} has no question in {named_columns['question']!r}"
                 raise ConfigError(f"{fault}: correct or remove the row")
             rows.append(FileRow(row_label, row, content))
         if question and (reference or keeps_rows):
             problems.append(PreparedProblem(id, question, reference, "data", "data", "", chat.system, chat.turns))
         else:
             missing = "answer" if question else "question"
-            fault = content.fault or f"{path}, {row_label} has no {missing} in {getattr(settings, missing)!r}"
+            fault = content.fault or f"{path}, {row_label} has no {missing} in {named_columns[missing]!r}"
             cell = "" if is_empty_cell(content.answer) else str(content.answer)
             if question and cell:
                 fault += f" ({cell[:40]!r} counts as empty, except with task.params.checker=exact)"

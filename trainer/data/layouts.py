@@ -139,4 +139,5 @@ def _build_passage_template(passage_column: str, question_column: str) -> str:
     passage, question = map(format_template_variable, (passage_column, question_column))
     is_story = normalize_column_name(passage_column) == STORY_COLUMN
     separator = f'{{{{"" if ({passage}|trim)[-1:] in ".!?:;," else "."}}}} ' if is_story else "\n"
-    return f"{{% if {passage} %}}{{{{{passage}|trim}}}}{separator}{{% endif %}}{{{{{question}|trim}}}}"
+    before = f"{{% if {passage} and {question}|trim %}}{{{{{passage}|trim}}}}{separator}{{% endif %}}"
+    return f"{before}{{{{{question}|trim}}}}"

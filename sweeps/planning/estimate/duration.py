@@ -6,6 +6,7 @@ Without a finished trial of the same scale, there is no estimate.
 import math
 import statistics
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -15,7 +16,8 @@ from minrl.core.errors import DamagedError
 from minrl.core.host import available_cores
 from minrl.records.directory import TrialRecord
 from minrl.records.plan import EMPTY_PLAN, Plan
-from minrl.records.reevaluation import read_all_metric_lines
+from minrl.records.planned_results import HEADLINE, read_planned_results
+from minrl.records.reevaluation import read_all_metric_lines, select_results
 from minrl.sweeps.planning.estimate.evaluations import list_evaluation_work
 from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, TrialRow, TrialState, list_sweep_names, read_trial_rows
 from minrl.sweeps.planning.trials import PlannedTrial, read_plan
@@ -57,9 +59,25 @@ def estimate_seconds_left(rows: Sequence[TrialRow], concurrency: int, since: flo
     default_steps = max((row.step for row in rows if row.state is TrialState.done), default=0)
     if step_s is None or not all(row.steps or default_steps for row in remaining):
         return None
-    return compute_makespan(
-        (step_s * max(0, (row.steps or default_steps) - row.step) for row in remaining), concurrency
-    )
+    training = (step_s * max(0, (row.steps or default_steps) - row.step) for row in remaining)
+    evaluating = _estimate_evaluation_seconds(rows, remaining)
+    return compute_makespan(map(sum, zip(training, evaluating, strict=True)), concurrency)
+
+
+def _estimate_evaluation_seconds(rows: Sequence[TrialRow], remaining: Sequence[TrialRow]) -> list[float]:
+    """The time of the added evaluations that each remaining trial lacks, from the trials that have them.
+
+    One that no trial has yet is assumed to take as long as the planned evaluation.
+    """
+    lacking = [row.pending_evaluations or read_planned_results(row.path).keys.keys() - {HEADLINE} for row in remaining]
+    measured: dict[str, list[float]] = {}
+    most_evaluated = sorted((row for row in rows if row.is_trained), key=lambda row: len(row.pending_evaluations))
+    for row in most_evaluated[:MAX_TRIALS_READ] if any(lacking) else ():
+        with suppress(DamagedError):  # its row reports that
+            for name, result in select_results(TrialRecord(row.path)).items():
+                measured.setdefault(name, []).append(result.line.metrics.get(keys.timing_key("final"), 0.0))
+    unknown = measured.get(HEADLINE, [0.0])
+    return [sum(statistics.median(measured.get(name, unknown)) for name in names) for names in lacking]
 
 
 def compute_makespan(seconds: Iterable[float], concurrency: int) -> float:

@@ -125,6 +125,7 @@ def test_the_correct_choice_of_its_own_column_is_shuffled_among_the_wrong_ones()
         (lambda n: {"question": f"Q{n}?", "choices": COLORS, "answer": n % 3}, 6, "does not see 'choices'"),
         (lambda n: {"question": f"Q{n}?", "choices": COLORS, "answer": 1 + n % 2}, 12, "does not see 'choices'"),
         (lambda n: {"question": "Why?", "story": f"S{n}", "context": f"C{n}", "answer": 50}, 12, "does not see"),
+        (lambda n: {"Body": "Tom.", "Question": "Why?" * n, "Answer": 5}, 12, "row 1 has no question in 'Question'"),
     ],
 )
 def test_an_unclear_file_is_rejected(make_row, count, message):
