@@ -18,7 +18,7 @@ from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.files import write_checksummed_json
 from minrl.records.directory import MIRROR_FILE, TrialRecord
-from minrl.records.plan import EMPTY_PLAN
+from minrl.records.plan import EMPTY_PLAN, read_plan
 from minrl.records.reevaluation import read_all_metric_lines
 from minrl.records.tracking.contents import (
     final_state_tags,
@@ -33,7 +33,6 @@ from minrl.records.tracking.database import ARTIFACTS_DIR
 from minrl.records.tracking.parent import ensure_sweep_run, finish_sweep_run, sync_sweep_to_mlflow
 from minrl.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from minrl.sweeps.planning.ledger import read_ledger
-from minrl.sweeps.planning.trials import read_plan
 
 DatabaseRow = Mapping[str, Any]
 

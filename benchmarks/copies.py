@@ -19,13 +19,14 @@ from minrl.core.rollout import Group, Problem, Verdict
 from minrl.records.checksums import write_checksums
 from minrl.records.directory import LifecycleState, MetricLine, TrialRecord, TrialStatus
 from minrl.records.environment import TrialEnvironment
+from minrl.records.plan import write_plan
 from minrl.records.reevaluation import write_final_evaluation
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.records.samples import SampleRow, write_samples
 from minrl.records.solve_counts import write_solve_counts
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.plan_settings import build_plan_settings
-from minrl.sweeps.planning.trials import PlannedTrial, build_plan, describe_setup, expand_to_trials, write_plan
+from minrl.sweeps.planning.trials import PlannedTrial, build_plan, describe_setup, expand_to_trials
 
 SEEDS = 10
 EVALUATIONS = 5  # in addition to that at step 0

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 import pandas as pd
@@ -13,6 +13,7 @@ from minrl.analysis.runs.frames import EVALUATIONS
 from minrl.analysis.runs.stores.history import MetricHistory
 from minrl.core import keys
 from minrl.core.errors import ConfigError, did_you_mean
+from minrl.records.plan import Plan
 from minrl.records.planned_results import HEADLINE as HEADLINE
 from minrl.records.planned_results import NO_FOLDER, PlannedResults
 
@@ -57,9 +58,7 @@ def format_logged_evaluations(evaluations: Mapping[str, LoggedEvaluation]) -> st
     return json.dumps({name: entry._asdict() for name, entry in evaluations.items()}) if evaluations else None
 
 
-def follow_plan(
-    table: pd.DataFrame, history: MetricHistory, plan: Mapping[str, Any] | None
-) -> tuple[pd.DataFrame, MetricHistory]:
+def follow_plan(table: pd.DataFrame, history: MetricHistory, plan: Plan | None) -> tuple[pd.DataFrame, MetricHistory]:
     """Leaves out the results that the plan does not ask for. MLflow and the archives of 0.9 may still have them.
 
     The others are results of one evaluation of the sweep, however it was spelled then. So they get one fingerprint.

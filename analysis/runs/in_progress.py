@@ -4,7 +4,6 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.assembly import assemble_runs
@@ -18,7 +17,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.values import pluralize
 from minrl.records.directory import LifecycleState, TrialRecord
 from minrl.records.earlier_ends import find_earlier_end, list_earlier_end_steps
-from minrl.records.plan import EMPTY_PLAN, Plan
+from minrl.records.plan import EMPTY_PLAN, Plan, PlanEntry
 from minrl.records.planned_results import HEADLINE, PlannedResults
 from minrl.records.reevaluation import list_missing_evaluations
 from minrl.records.repair import find_record_damage
@@ -42,12 +41,14 @@ def apply_plan_to_runs(runs: Sequence[StoredRun], plan: Plan | None, folders: Ma
     """Gives the runs their planned length. A finished run with work left is interrupted, as in `minrl status`."""
     planned = {trial["trial_id"]: trial for trial in (plan or EMPTY_PLAN).get("trials", ())}
     return [
-        _apply_planned_trial(run, planned.get(run.tags.get(keys.TAG_TRIAL_ID, ""), {}), folders.get(run.run_id))
+        _apply_planned_trial(run, planned.get(run.tags.get(keys.TAG_TRIAL_ID, "")), folders.get(run.run_id))
         for run in runs
     ]
 
 
-def _apply_planned_trial(run: StoredRun, trial: Mapping[str, Any], folder: Path | None) -> StoredRun:
+def _apply_planned_trial(run: StoredRun, trial: PlanEntry | None, folder: Path | None) -> StoredRun:
+    if trial is None:
+        return run
     steps = run.params.get(_STEPS, "")
     is_done = run.tags.get(keys.TAG_STATE) == LifecycleState.done
     if steps.isdecimal() and int(steps) < (trial.get("steps") or 0):
@@ -55,7 +56,7 @@ def _apply_planned_trial(run: StoredRun, trial: Mapping[str, Any], folder: Path 
         has_reached_target = run.tags.get(keys.TAG_FINISH_REASON) not in (None, LifecycleState.done)
         if is_done and not has_reached_target:
             return _mark_as_waiting(run, _WAITS_AT_STEP + steps)
-    key = PlannedResults.from_entry(trial, {}).keys.get(HEADLINE)
+    key = PlannedResults.from_entry(trial).keys.get(HEADLINE)
     if is_done and folder is not None and key and list_missing_evaluations(TrialRecord(folder), {HEADLINE: key}):
         return _mark_as_waiting(run, "waits for its evaluation")  # its curve must not stand in for that result
     return run

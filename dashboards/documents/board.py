@@ -19,9 +19,8 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.run_score import Measure
 from minrl.dashboards.documents.session import DashboardSession
-from minrl.records.plan import EMPTY_PLAN
+from minrl.records.plan import EMPTY_PLAN, read_plan
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, list_sweep_names, read_ledger
-from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.progress.history import format_utc_time
 from minrl.sweeps.progress.logged_warnings import find_run_warnings
 from minrl.sweeps.progress.variant_scores import choose_sweep_measure

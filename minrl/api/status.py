@@ -15,7 +15,7 @@ from minrl.core.file_sizes import measure_size
 from minrl.core.installation import require_full_install
 from minrl.core.terminal import open_console
 from minrl.core.text_table import Cell, StyledText, TextTable
-from minrl.records.plan import EMPTY_PLAN, DroppedValue
+from minrl.records.plan import EMPTY_PLAN, DroppedValue, read_plan
 from minrl.records.runners import ProgressTiming
 from minrl.sweeps.planning.ledger import (
     TrialRow,
@@ -25,7 +25,6 @@ from minrl.sweeps.planning.ledger import (
     read_dropped_values,
     read_ledger,
 )
-from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.progress.history import describe_submissions, list_submitted_sweeps
 from minrl.sweeps.progress.matrix import render_status_matrix
 from minrl.sweeps.progress.table import (

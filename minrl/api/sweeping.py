@@ -20,7 +20,7 @@ from minrl.core.slurm import read_current_attempt
 from minrl.core.terminal import escape_unprintable, open_console
 from minrl.core.values import pluralize
 from minrl.extras.rehearsal.results import Rehearsal
-from minrl.records.plan import find_plan_file
+from minrl.records.plan import find_plan_file, read_plan
 from minrl.records.submissions import SubmissionRecord, get_submission_file, is_own_submission
 from minrl.records.tracking.store import choose_store_for_training
 from minrl.sweeps.file.changes import (
@@ -52,7 +52,7 @@ from minrl.sweeps.planning.submitted_sweep import (
     rebuild_submitted_spec,
     select_resumed_trials,
 )
-from minrl.sweeps.planning.trials import list_all_seeds, read_plan
+from minrl.sweeps.planning.trials import list_all_seeds
 from minrl.sweeps.progress.conclusion import print_next_commands
 from minrl.sweeps.ray_tune.runner import RayTuneRunner
 from minrl.sweeps.run import submit

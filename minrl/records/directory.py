@@ -31,7 +31,7 @@ from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
 from functools import lru_cache
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import Any, cast
 
 import yaml
 
@@ -66,8 +66,6 @@ OUTPUT_DIR = "output"  # what a trainer writes in a layout of its own
 ENDS_DIR = "ends"
 EVALUATING_DIR = "evaluating"
 AVERAGED_POLICY_DIR = f"{POLICIES_DIR}/averaged"  # the folder of the policy with these weights
-PROGRAM_KEY: Final = "program"
-TRAINED_KEY: Final = "trained"  # in environment.json: up to 0.9, how a custom trainer ended before `evaluate`
 REHEARSALS_DIR = ".rehearsals"  # in place of a sweep's name, for the trials of a rehearsal; no sweep can have it
 REWARD_REPORT_FILE = "rewards.txt"
 # The C versions, if PyYAML has them.

@@ -9,12 +9,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path
-from typing import Any, Self
+from typing import Self
 
 from minrl.core.file_versions import read_file_stamp
 from minrl.core.masking import MASK
 from minrl.records.directory import ENDS_DIR
-from minrl.records.plan import PLAN_FILE, SUBMISSIONS_DIR, read_intact_plan
+from minrl.records.plan import EMPTY_PLAN, PLAN_FILE, SUBMISSIONS_DIR, Plan, PlanEntry, read_intact_plan
 from minrl.records.upgrade import list_former_result_keys
 
 HEADLINE = ""  # in place of a name: the evaluation whose metrics have no prefix
@@ -32,7 +32,7 @@ class PlannedResults:
     is_complete: bool = False
 
     @classmethod
-    def from_entry(cls, entry: Mapping[str, Any], plan: Mapping[str, Any]) -> Self:
+    def from_entry(cls, entry: PlanEntry, plan: Plan = EMPTY_PLAN) -> Self:
         """Those of one of the trials of `plan`."""
         if "results" in entry:
             return cls(entry["results"], is_complete=True)
@@ -60,6 +60,6 @@ def read_planned_results(trial: Path) -> PlannedResults:
 
 @lru_cache(maxsize=16)  # readers ask for each trial of a sweep in turn
 def _read_results_by_folder(sweep_dir: Path, _stamps: object) -> dict[str, PlannedResults]:
-    plan: Mapping[str, Any] = read_intact_plan(sweep_dir) or {}
+    plan: Plan = read_intact_plan(sweep_dir) or EMPTY_PLAN
     entries = (entry for entry in plan.get("trials", ()) if isinstance(entry, dict) and "directory" in entry)
     return {entry["directory"]: PlannedResults.from_entry(entry, plan) for entry in entries}

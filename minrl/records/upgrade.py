@@ -13,6 +13,7 @@ from minrl.core import keys
 from minrl.core.masking import MASK
 from minrl.records.environment import StoredWatchedFile, StoredWatchedFiles, TrialEnvironment
 from minrl.records.evaluation import NamedEvaluation
+from minrl.records.plan import Plan, PlanEntry
 from minrl.records.result_versions import RESULTS_VERSION
 
 # Up to 0.8, a trial recorded the label of the last correction that concerned it.
@@ -46,7 +47,7 @@ def upgrade_result_request(asked: Mapping[str, Any], label: str) -> tuple[str, s
     return asked.get("name", label), asked.get("key") or asked.get("fingerprint") or asked.get("evaluate")
 
 
-def list_former_result_keys(entry: Mapping[str, Any], plan: Mapping[str, Any]) -> dict[str, str]:
+def list_former_result_keys(entry: PlanEntry, plan: Plan) -> dict[str, str]:
     """The `results` of a trial in a plan up to 0.9. It listed none for a trial without weights."""
     by_name = {
         name: content.get("masked_fingerprint") or NamedEvaluation.from_dict(content).unmasked_fingerprint

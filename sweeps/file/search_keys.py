@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from minrl.core.errors import ConfigError
-from minrl.records.plan import PlannedSearch
+from minrl.records.plan import Plan, PlannedSearch
 
 DEFAULT_MAX_ADDED = 2
 
@@ -45,7 +45,7 @@ def filter_axes(axes: Mapping[str, Any], settings: list[str], keep: bool) -> dic
     return {key: entry for key, entry in filtered.items() if entry}
 
 
-def format_axes_and_search(plan: Mapping[str, Any]) -> dict[str, Any]:
+def format_axes_and_search(plan: Plan) -> dict[str, Any]:
     """The keys of a sweep file that give the plan's axes and search. Empty ones are left out."""
     if "search" not in plan:
         return {"axes": plan["axes"]} if plan.get("axes") else {}

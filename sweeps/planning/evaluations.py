@@ -11,14 +11,13 @@ from minrl.config import TaskConfig, TrialConfig
 from minrl.config.compose import override_key
 from minrl.core.code_copy import read_from_copy
 from minrl.core.errors import ConfigError, DamagedError, MissingError
-from minrl.core.keys import EVALUATIONS
 from minrl.core.masking import MASK, is_masked, mask_certain_secrets
 from minrl.core.notes import print_note_once
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import pluralize
 from minrl.records.directory import TrialRecord
 from minrl.records.evaluation import NamedEvaluation
-from minrl.records.plan import EMPTY_PLAN, read_plan
+from minrl.records.plan import EMPTY_PLAN, Plan, read_plan
 from minrl.records.reevaluation import list_stored_results, select_results
 from minrl.records.submissions import get_submission_file, is_own_submission
 from minrl.sweeps.file.spec import SweepSpec
@@ -40,8 +39,11 @@ _USED_SECTIONS = ("task", "rollout", "engine")  # besides `FINAL_SETTINGS` and t
 _UNUSED_PREFIXES = ("task.params.train", "rollout.n", "rollout.prompts_per_step")
 
 
-def read_planned_evaluations(plan: Mapping[str, Any] | None) -> dict[str, NamedEvaluation]:
-    return {name: NamedEvaluation.from_dict(content) for name, content in (plan or {}).get(EVALUATIONS, {}).items()}
+def read_planned_evaluations(plan: Plan | None) -> dict[str, NamedEvaluation]:
+    return {
+        name: NamedEvaluation.from_dict(content)
+        for name, content in (plan or EMPTY_PLAN).get("evaluations", {}).items()
+    }
 
 
 def build_evaluations_entry(evaluations: Sequence[NamedEvaluation]) -> dict[str, Any]:

@@ -11,7 +11,7 @@ from minrl.core.errors import ConfigError, DamagedError
 from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.records.environment import TrialEnvironment
 from minrl.records.hidden_edits import find_unrecorded_edits
-from minrl.records.plan import EMPTY_PLAN, Plan, make_cell_key, read_cell_settings, read_plan
+from minrl.records.plan import EMPTY_PLAN, Plan, PlanEntry, make_cell_key, read_cell_settings, read_plan
 from minrl.records.submissions import SubmissionRecord, read_submissions
 from minrl.sweeps.planning.ledger import list_trial_folders
 from minrl.sweeps.planning.plan_settings import read_planned_configs, read_planned_inputs, with_seeds
@@ -115,7 +115,7 @@ def read_stored_trial(folder: Path) -> StoredTrial | None:
 
 def _iter_planned_trials(
     plan: Plan,
-    entries: Sequence[Mapping[str, Any]],
+    entries: Sequence[PlanEntry],
     sweep_dir: Path,
     submissions: Mapping[str, SubmissionRecord],
 ) -> Iterator[StoredTrial]:

@@ -7,10 +7,10 @@ from pathlib import Path
 
 from minrl.core.code_copy import CodeCopy
 from minrl.core.errors import ConfigError
+from minrl.records.plan import read_plan
 from minrl.records.submissions import SubmissionRecord, get_submission_file, is_own_submission, load_code
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import read_trial_rows
-from minrl.sweeps.planning.trials import read_plan
 
 
 @dataclass(frozen=True)

@@ -25,8 +25,6 @@ from minrl.core.run_score import Measure
 from minrl.core.values import format_axis_values
 from minrl.records.directory import (
     EVALUATING_DIR,
-    PROGRAM_KEY,
-    TRAINED_KEY,
     CachedTrialRecord,
     LifecycleState,
     TrialRecord,
@@ -35,7 +33,7 @@ from minrl.records.directory import (
 from minrl.records.environment import TrialEnvironment
 from minrl.records.owner import read_current_phase, resolve_state
 from minrl.records.place import TrialPlace, read_trial_place
-from minrl.records.plan import EMPTY_PLAN, DroppedValue, Plan, find_plan_file, list_sweep_folders, read_plan
+from minrl.records.plan import EMPTY_PLAN, DroppedValue, Plan, PlanEntry, find_plan_file, list_sweep_folders, read_plan
 from minrl.records.planned_results import PlannedResults
 from minrl.records.reevaluation import (
     FINAL_EVAL_FILE,
@@ -189,9 +187,9 @@ class TrialRow:
         """The step from which an unfinished trial continues; None if it starts again."""
         record = TrialRecord(self.path)
         environment = _read_environment(record) or {}
-        if PROGRAM_KEY in environment:
+        if "program" in environment:
             status = read_status_despite_loss(record)
-            if TRAINED_KEY in environment or (status is not None and status.state is LifecycleState.done):
+            if "trained" in environment or (status is not None and status.state is LifecycleState.done):
                 return self.step
             with suppress(DamagedError, FileNotFoundError):  # the trial restores its settings when it starts
                 return self.step if record.config().program.resume else None
@@ -300,7 +298,7 @@ def list_trial_ends(rows: Iterable[TrialRow]) -> dict[str, TrialEnd]:
     return ends
 
 
-def read_trial_rows(sweep_dir: Path, planned: Sequence[Mapping[str, Any]], glance: bool = False) -> list[TrialRow]:
+def read_trial_rows(sweep_dir: Path, planned: Sequence[PlanEntry], glance: bool = False) -> list[TrialRow]:
     """The rows for a plan's entries. The plan need not be written yet.
 
     An unfinished trial with a corrupted record counts as failed. It resumes after a repair.
@@ -382,7 +380,7 @@ class _FinishedRow(NamedTuple):
 _finished_rows: dict[str, _FinishedRow] = {}
 
 
-def _read_trial_row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
+def _read_trial_row(sweep_dir: Path, entry: PlanEntry, glance: bool) -> TrialRow:
     folder = os.path.join(sweep_dir, entry["directory"])
     started_ns, stamps = time.time_ns(), _read_file_stamps(folder)  # first, so that a change while reading shows later
     known, entry_text = _finished_rows.get(folder), _describe_row_inputs(entry)
@@ -395,7 +393,7 @@ def _read_trial_row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> 
     return row
 
 
-def _describe_row_inputs(entry: Mapping[str, Any]) -> str:
+def _describe_row_inputs(entry: PlanEntry) -> str:
     """The parts of a plan's entry that a row depends on. As text, 1 differs from 1.0, and nobody can edit them."""
     return repr([entry.get(key) for key in _ROW_ENTRY_KEYS])
 
@@ -428,7 +426,7 @@ def _has_settled(record: TrialRecord, stamps: Mapping[str, _FileStamp], now_ns: 
     return bool(stamps) and is_old and status is not None and status.state.final
 
 
-def _build_trial_row(record: TrialRecord, entry: Mapping[str, Any], glance: bool) -> TrialRow:
+def _build_trial_row(record: TrialRecord, entry: PlanEntry, glance: bool) -> TrialRow:
     status = read_status_despite_loss(record)
     # The process of a running trial has already checked its records.
     is_checked = glance or (status is not None and status.state is LifecycleState.running)
@@ -484,15 +482,15 @@ def _with_pending_evaluations(row: TrialRow, names: Sequence[str]) -> TrialRow:
     )
 
 
-def _read_final_metrics_or_empty(record: TrialRecord, entry: Mapping[str, Any]) -> Mapping[str, float]:
+def _read_final_metrics_or_empty(record: TrialRecord, entry: PlanEntry) -> Mapping[str, float]:
     try:  # the entry may be of a plan that is not yet written
-        return read_final_metrics(record, PlannedResults.from_entry(entry, {}) if "results" in entry else None)
+        return read_final_metrics(record, PlannedResults.from_entry(entry) if "results" in entry else None)
     except DamagedError:  # reported as a fault, except with `glance`
         return {}
 
 
-def _list_pending_evaluations(record: TrialRecord, entry: Mapping[str, Any]) -> list[str]:
-    wanted = PlannedResults.from_entry(entry, {}).keys if entry.get("has_weights", True) else {}
+def _list_pending_evaluations(record: TrialRecord, entry: PlanEntry) -> list[str]:
+    wanted = PlannedResults.from_entry(entry).keys if entry.get("has_weights", True) else {}
     try:
         return [name or MAIN_RESULT for name in list_missing_evaluations(record, wanted)]
     except DamagedError:  # as above

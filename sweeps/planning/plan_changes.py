@@ -15,7 +15,7 @@ from minrl.core.seeds import format_seed_ranges
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import format_scalar, join_truncated, pluralize
 from minrl.records.directory import TrialRecord
-from minrl.records.plan import EMPTY_PLAN
+from minrl.records.plan import EMPTY_PLAN, read_plan
 from minrl.records.search import read_search_record
 from minrl.records.submissions import hash_code, read_submissions
 from minrl.sweeps.planning.edits import ACCEPT_EDIT, EditReview
@@ -24,7 +24,7 @@ from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, 
 from minrl.sweeps.planning.present_project import list_changed_data
 from minrl.sweeps.planning.retraining import RETRAIN
 from minrl.sweeps.planning.sameness import read_stored_recipe
-from minrl.sweeps.planning.trials import PlannedTrial, read_plan
+from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.trainers.interface import Trainer
 from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
 from minrl.trainer.recording.recipes import diff_settings

@@ -13,7 +13,7 @@ from minrl.core.code_copy import CodeCopy, differs_from_file, read_from_copy
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.seeds import parse_seeds
 from minrl.records.directory import TrialIdentity
-from minrl.records.plan import EMPTY_PLAN, Scheduling, list_submission_files
+from minrl.records.plan import EMPTY_PLAN, Scheduling, list_submission_files, read_plan
 from minrl.records.planned_results import PlannedResults
 from minrl.records.submissions import (
     SubmissionRecord,
@@ -29,7 +29,7 @@ from minrl.sweeps.grid.values import parse_tuning_record
 from minrl.sweeps.planning.evaluations import EvaluationResolver, list_evaluated_configs, read_planned_evaluations
 from minrl.sweeps.planning.kept_code import list_unallowed_files
 from minrl.sweeps.planning.plan_settings import read_planned_configs, read_planned_inputs, with_seeds
-from minrl.sweeps.planning.trials import PlannedTrial, read_plan
+from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.custom_code.permission import (
@@ -184,7 +184,7 @@ def load_submitted_trials(record: SubmissionRecord, sweep_dir: Path, folder: Pat
             inputs=read_planned_inputs(record.plan, name, record),
             submitted_directory=name,
         )
-        keys = PlannedResults.from_entry(entry, {}).keys
+        keys = PlannedResults.from_entry(entry).keys
         evaluations = (replace(own, key=keys[own.name]) for own in resolver.resolve(trial) if own.name in keys)
         trials.append(replace(trial, evaluations=tuple(evaluations)))
     return trials

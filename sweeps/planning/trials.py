@@ -22,10 +22,7 @@ from minrl.core.files import RUNS_FORMAT_VERSION
 from minrl.core.masking import MASK, find_secrets, is_masked
 from minrl.records.directory import TrialIdentity
 from minrl.records.evaluation import Evaluation
-from minrl.records.plan import EMPTY_PLAN, Plan, PlanEntry
-from minrl.records.plan import PLAN_FILE as PLAN_FILE
-from minrl.records.plan import read_plan as read_plan
-from minrl.records.plan import write_plan as write_plan
+from minrl.records.plan import EMPTY_PLAN, Plan, PlanEntry, read_plan
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.grid.overrides import format_override as format_override
 from minrl.sweeps.grid.values import MAX_TRIALS

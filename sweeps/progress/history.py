@@ -11,9 +11,9 @@ from minrl.core.addresses import default_tracking_uri, parse_sqlite_path, redact
 from minrl.core.encodings import fix_surrogates
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.records.directory import MIRROR_FILE
+from minrl.records.plan import read_plan
 from minrl.records.submissions import read_submissions
 from minrl.sweeps.planning.ledger import TrialRow, list_sweep_names, read_needed_rows
-from minrl.sweeps.planning.trials import read_plan
 
 NOTES_FILE = "notes.md"  # one line per note; users may edit this file
 

@@ -15,7 +15,7 @@ from minrl.core.errors import ConfigError, DamagedError, MachineError
 from minrl.core.slurm import read_current_attempt
 from minrl.core.values import pluralize
 from minrl.records.place import TrialPlace, make_local_place
-from minrl.records.plan import EMPTY_PLAN
+from minrl.records.plan import EMPTY_PLAN, PLAN_FILE, read_plan
 from minrl.records.submissions import (
     SubmissionRecord,
     get_submission_file,
@@ -41,7 +41,7 @@ from minrl.sweeps.planning.ledger import (
 from minrl.sweeps.planning.retraining import name_last_retraining
 from minrl.sweeps.planning.search import SearchState
 from minrl.sweeps.planning.submitted_sweep import load_submitted_trials
-from minrl.sweeps.planning.trials import PLAN_FILE, PlannedTrial, estimate_needs, read_plan
+from minrl.sweeps.planning.trials import PlannedTrial, estimate_needs
 from minrl.sweeps.running.job import TrialJob
 from minrl.sweeps.running.locks import lock_submissions
 from minrl.sweeps.running.mlflow_run import open_sweep_run

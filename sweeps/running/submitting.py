@@ -17,7 +17,7 @@ from minrl.core.masking import find_secrets
 from minrl.core.private_hash import read_mask_key
 from minrl.records.copy_rules import choose_copy_modes
 from minrl.records.looks import list_earlier_looks
-from minrl.records.plan import EMPTY_PLAN, Plan, get_sweep_id, list_submission_files
+from minrl.records.plan import EMPTY_PLAN, PLAN_FILE, Plan, get_sweep_id, list_submission_files, read_plan, write_plan
 from minrl.records.repository import read_repository_state
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.records.source import get_user_name
@@ -35,15 +35,7 @@ from minrl.sweeps.planning.evaluations import build_evaluations_entry
 from minrl.sweeps.planning.plan_settings import build_plan_settings
 from minrl.sweeps.planning.retraining import list_retrainings
 from minrl.sweeps.planning.submitted_sweep import describe_scheduling
-from minrl.sweeps.planning.trials import (
-    PLAN_FILE,
-    PlannedTrial,
-    build_plan,
-    build_plan_entries,
-    read_plan,
-    sort_by_priority,
-    write_plan,
-)
+from minrl.sweeps.planning.trials import PlannedTrial, build_plan, build_plan_entries, sort_by_priority
 from minrl.sweeps.running.options import RunOptions
 from minrl.sweeps.running.plan_report import PlanReport, build_plan_report, print_plan
 from minrl.sweeps.running.planned_sweep import PlannedSweep, review_edits

@@ -7,9 +7,8 @@ from rich.console import Console
 
 from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import ConfigError
-from minrl.records.plan import Plan
+from minrl.records.plan import Plan, read_plan
 from minrl.records.tracking.store import MlflowTarget, UnreachableStoreError, prepare_mlflow_store
-from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.running.central_mirror import lock_sqlite_store
 from minrl.sweeps.running.mlflow_run import open_sweep_run
 from minrl.sweeps.running.options import RunOptions

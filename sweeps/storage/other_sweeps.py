@@ -1,13 +1,13 @@
 """Finds the planned trials that another sweep in the runs folder has finished."""
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
 from minrl.config.compose import config_to_dict
 from minrl.config.stored_settings import upgrade_settings
-from minrl.records.plan import Plan, list_sweep_folders, make_cell_key, read_cell_settings, read_intact_plan
+from minrl.records.plan import Plan, PlanEntry, list_sweep_folders, make_cell_key, read_cell_settings, read_intact_plan
 from minrl.sweeps.planning.history import StoredTrial, SweepHistory, read_stored_trial
 from minrl.sweeps.planning.ledger import read_trial_rows
 from minrl.sweeps.planning.sameness import list_reuse_obstacles, read_stored_recipe
@@ -47,9 +47,7 @@ def find_finished_elsewhere(
     return found
 
 
-def _iter_sketched_entries(
-    plan: Plan, recipe: Recipe
-) -> Iterator[tuple[Mapping[str, Any], frozenset[tuple[str, Any]]]]:
+def _iter_sketched_entries(plan: Plan, recipe: Recipe) -> Iterator[tuple[PlanEntry, frozenset[tuple[str, Any]]]]:
     sketches = {cell: recipe.sketch(upgrade_settings(content)) for cell, content in read_cell_settings(plan).items()}
     for entry in plan["trials"]:
         if (cell := make_cell_key(entry["variant"], entry["axes"])) in sketches:

@@ -28,11 +28,10 @@ from minrl.core.slurm import (
 )
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated
-from minrl.records.plan import EMPTY_PLAN, parse_submission_number
+from minrl.records.plan import EMPTY_PLAN, parse_submission_number, read_plan
 from minrl.records.runners import StopRecord
 from minrl.records.submissions import read_submissions
 from minrl.sweeps.planning.ledger import FINISHED_STATES, read_ledger
-from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.storage.shared_folder import SUBMIT_LOCK_FILE, SharedFolder
 
 SLURM_DIR = ".slurm"  # in the sweep's folder

@@ -13,7 +13,7 @@ from minrl.core.files import link_or_copy
 from minrl.records.directory import MIRROR_FILE, TrialRecord
 from minrl.records.log import LOG_FILE
 from minrl.records.owner import HEARTBEAT_FILE
-from minrl.records.plan import EMPTY_PLAN
+from minrl.records.plan import EMPTY_PLAN, read_plan
 from minrl.records.system_metrics import SYSTEM_FILE
 from minrl.sweeps.planning.ledger import (
     TrialRow,
@@ -21,7 +21,7 @@ from minrl.sweeps.planning.ledger import (
     list_trial_folders,
     read_trial_rows,
 )
-from minrl.sweeps.planning.trials import PlannedTrial, read_plan
+from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.trainer.recording.base_model import find_recorded_base_id
 from minrl.trainer.recording.recipes import list_hidden_edits

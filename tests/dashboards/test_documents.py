@@ -18,8 +18,9 @@ from minrl.dashboards.documents import DOCUMENTS, build_document
 from minrl.dashboards.documents.board import _build_board_from_runs, find_trial_alarms
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.dashboards.documents.settings import list_package_versions
+from minrl.records.plan import write_plan
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
+from minrl.sweeps.planning.trials import build_plan, expand_to_trials
 from minrl.sweeps.progress.imported import build_archive_trial_rows
 from minrl.sweeps.running.locks import lock_sweep
 from minrl.trainer.trial.display.no_signal import find_no_signal_warnings

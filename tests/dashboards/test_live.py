@@ -14,13 +14,14 @@ from minrl.dashboards.documents import session
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.records.directory import TrialRecord
 from minrl.records.owner import HEARTBEAT_FILE
+from minrl.records.plan import write_plan
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.records.tracking import background
 from minrl.records.tracking.parent import ensure_sweep_run
 from minrl.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
+from minrl.sweeps.planning.trials import build_plan, expand_to_trials
 from minrl.sweeps.progress.history import add_note
 from minrl.trainer.trial.run import run_trial
 from tests.dashboards.browsing import opened, until

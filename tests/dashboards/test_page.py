@@ -13,8 +13,9 @@ from axe_playwright_python.sync_playwright import Axe
 
 from minrl.api.opening import BUILT_IN_ARCHIVE
 from minrl.dashboards.documents.session import DashboardSession
+from minrl.records.plan import write_plan
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
+from minrl.sweeps.planning.trials import build_plan, expand_to_trials
 from minrl.sweeps.progress.history import add_note
 from tests.dashboards.browsing import follow, look_at, opened, until
 from tests.in_process import run_minrl

@@ -12,8 +12,9 @@ from starlette.testclient import TestClient
 from minrl.api.opening import BUILT_IN_ARCHIVE
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.dashboards.server import make_dashboard_app
+from minrl.records.plan import write_plan
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
+from minrl.sweeps.planning.trials import build_plan, expand_to_trials
 from tests.ports import free_port
 from tests.sweeps.conftest import start_python
 

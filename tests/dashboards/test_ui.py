@@ -29,9 +29,9 @@ from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
 from minrl.dashboards.serving import listen_on_free_port
 from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.plan import write_plan
 from minrl.records.tracking.parent import sync_sweep_to_mlflow
 from minrl.records.tracking.store import MlflowTarget, prepare_mlflow_store
-from minrl.sweeps.planning.trials import write_plan
 from minrl.trainer.recording.trial_ids import compute_trial_id
 from tests.dashboards.browsing import until
 from tests.ports import free_port

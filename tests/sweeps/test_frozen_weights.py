@@ -11,10 +11,11 @@ import yaml
 from minrl import ConfigError, open_study
 from minrl.analysis.compare.notes import NoteKind
 from minrl.config.compose import compose, flatten_config
+from minrl.records.plan import write_plan
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.evaluation_mismatches import describe_evaluation_mismatches
-from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
+from minrl.sweeps.planning.trials import build_plan, expand_to_trials
 from minrl.trainer.trial.run import run_trial
 
 # Whether a response is correct depends on its temperature, top-p and length, and on the problem.

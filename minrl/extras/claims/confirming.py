@@ -21,12 +21,12 @@ from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.extras.claims.deciding import list_compared_variants
-from minrl.records.plan import EMPTY_PLAN
+from minrl.records.plan import EMPTY_PLAN, read_plan
 from minrl.sweeps.file.search_keys import format_axes_and_search
 from minrl.sweeps.file.spec import MAX_LABEL_LENGTH, SweepSpec, parse_spec
 from minrl.sweeps.planning.choices import ClaimConfirmation
 from minrl.sweeps.planning.evaluations import read_planned_evaluations
-from minrl.sweeps.planning.trials import list_all_seeds, read_plan
+from minrl.sweeps.planning.trials import list_all_seeds
 from minrl.sweeps.running.submission import Submission
 
 

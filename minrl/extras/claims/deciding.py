@@ -33,9 +33,10 @@ from minrl.config.compose import compose
 from minrl.core.commands import expand_cli_commands
 from minrl.core.errors import ConfigError
 from minrl.core.nonfatal import warn_on_error
+from minrl.records.plan import read_plan
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import read_ledger
-from minrl.sweeps.planning.trials import list_all_seeds, list_first_settings, read_plan
+from minrl.sweeps.planning.trials import list_all_seeds, list_first_settings
 from minrl.sweeps.ray_tune.runner import RayTuneRunner
 from minrl.sweeps.run import submit
 from minrl.sweeps.running.submission import Submission

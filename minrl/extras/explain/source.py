@@ -15,10 +15,11 @@ from minrl.config.machine import ADAPTER_DIR, can_use_vllm, check_adapter_merged
 from minrl.config.schema import AlgorithmConfig, needs_base_training
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.records.directory import LifecycleState, TrialRecord
+from minrl.records.plan import read_plan
 from minrl.sweeps.file.spec import SweepSpec, find_sweep_file, list_built_in_sweeps, load_spec
 from minrl.sweeps.grid.sweep_grid import Axes
 from minrl.sweeps.planning.ledger import read_ledger, reject_archive
-from minrl.sweeps.planning.trials import expand_to_trials, read_plan
+from minrl.sweeps.planning.trials import expand_to_trials
 from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.engines.distributed.launch import LocalLauncher

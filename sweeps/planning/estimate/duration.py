@@ -15,12 +15,12 @@ from minrl.core import keys
 from minrl.core.errors import DamagedError
 from minrl.core.host import available_cores
 from minrl.records.directory import TrialRecord
-from minrl.records.plan import EMPTY_PLAN, Plan
+from minrl.records.plan import EMPTY_PLAN, Plan, read_plan
 from minrl.records.planned_results import HEADLINE, read_planned_results
 from minrl.records.reevaluation import read_all_metric_lines, select_results
 from minrl.sweeps.planning.estimate.evaluations import list_evaluation_work
 from minrl.sweeps.planning.ledger import FINISHED_OR_FAILED, TrialRow, TrialState, list_sweep_names, read_trial_rows
-from minrl.sweeps.planning.trials import PlannedTrial, read_plan
+from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.trainers.registry import estimate_config_needs
 from minrl.trainer.trial.forecast.compute_time import estimate_trial_flops
 from minrl.trainer.trial.forecast.placement import max_ranks_per_node

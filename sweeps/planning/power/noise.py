@@ -22,11 +22,10 @@ from minrl.config import TrialConfig
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError, MachineError
-from minrl.records.plan import EMPTY_PLAN, Plan, list_sweep_folders
+from minrl.records.plan import EMPTY_PLAN, Plan, list_sweep_folders, read_plan
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.estimate.needs import count_expected_heldout
 from minrl.sweeps.planning.plan_settings import read_planned_trainer
-from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.trial.forecast.compute_time import count_eval_problems
 

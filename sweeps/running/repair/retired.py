@@ -7,11 +7,10 @@ from pathlib import Path
 from minrl.core.errors import DamagedError
 from minrl.core.file_sizes import measure_size
 from minrl.records.directory import SUPERSEDED_DIR, TrialRecord
-from minrl.records.plan import EMPTY_PLAN
+from minrl.records.plan import EMPTY_PLAN, read_plan
 from minrl.records.submissions import read_submissions
 from minrl.records.temporary_files import remove_folder
 from minrl.sweeps.planning.ledger import list_sweep_names, list_trial_folders, require_sweep
-from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.running.locks import lock_sweep
 
 

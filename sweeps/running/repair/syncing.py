@@ -10,6 +10,7 @@ from minrl.core.keys import SINGLE
 from minrl.core.terminal import with_progress_bar
 from minrl.core.values import join_truncated, pluralize
 from minrl.records.directory import TrialRecord
+from minrl.records.plan import read_plan
 from minrl.records.repair import find_record_damage
 from minrl.records.search import read_needed_plan
 from minrl.records.tracking.earlier_runs import upgrade_earlier_runs
@@ -18,7 +19,6 @@ from minrl.records.tracking.missing import UnsyncedData, find_unsynced_data
 from minrl.records.tracking.parent import update_run_pages
 from minrl.records.tracking.store import MlflowTarget, explain_store_errors, prepare_mlflow_store
 from minrl.sweeps.planning.ledger import list_sweep_names, read_ledger
-from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.running.locks import SweepRunningError, lock_sweep
 from minrl.sweeps.running.mlflow_run import PageWriter, finish_mlflow_sweep_run, open_sweep_run
 from minrl.trainer.recording.mlflow_models import has_final_policy, log_policies_to_mlflow

@@ -11,9 +11,6 @@ from minrl.config.compose import compose, compose_for_seeds
 from minrl.config.preset_files import precompose_algorithms
 from minrl.config.unused_settings import find_unused_axes, reject_unused_overrides, warn_unused_in_all
 from minrl.core.errors import ConfigError, MissingError
-from minrl.records.plan import PLAN_FILE as PLAN_FILE
-from minrl.records.plan import read_plan as read_plan
-from minrl.records.plan import write_plan as write_plan
 from minrl.sweeps.grid.overrides import format_override as format_override
 from minrl.sweeps.grid.sweep_grid import SweepGrid
 from minrl.sweeps.trainers.built_in.axes import list_axis_values

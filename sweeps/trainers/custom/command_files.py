@@ -9,7 +9,6 @@ import re
 import shlex
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
 
 from minrl.config import TrialConfig
 from minrl.config.schema import ProgramConfig
@@ -17,7 +16,7 @@ from minrl.core.code_copy import (
     find_copied_source,
 )
 from minrl.core.file_hashes import hash_files, hash_json
-from minrl.records.directory import PROGRAM_KEY, TrialRecord
+from minrl.records.directory import TrialRecord
 from minrl.records.environment import StoredCommand, TrialEnvironment
 from minrl.records.file_changes import FileChanges, read_watched_files
 from minrl.sweeps.trainers.custom.placeholders import (
@@ -27,7 +26,6 @@ from minrl.sweeps.trainers.custom.placeholders import (
 )
 from minrl.trainer.recording.project_files import is_script
 
-NAMED_FILES_KEY: Final = "named"  # in the entry `PROGRAM_KEY` of environment.json
 _PLACEHOLDER = re.compile(r"{{|}}|{(\w+)(?::([^{}]*))?}")
 
 
@@ -105,14 +103,14 @@ def _is_input_file(name: str, path: Path) -> bool:
 
 
 def describe_command_inputs(config: TrialConfig, variant: str) -> StoredCommand:
-    """The entry `PROGRAM_KEY` of environment.json: the command, and the hashes of its files."""
-    return {**command_fingerprint(config.program), NAMED_FILES_KEY: hash_command_files(config, variant)}
+    """The entry ``program`` of environment.json: the command, and the hashes of its files."""
+    return {**command_fingerprint(config.program), "named": hash_command_files(config, variant)}
 
 
 def read_command_inputs(environment: TrialEnvironment) -> dict[str, str]:
     """The hashes of the named files with which a trial began."""
-    program = environment.get(PROGRAM_KEY)
-    return {**program["files"], **program.get(NAMED_FILES_KEY, {})} if program else {}
+    program = environment.get("program")
+    return {**program["files"], **program.get("named", {})} if program else {}
 
 
 def record_input_files(record: TrialRecord, config: TrialConfig) -> None:
@@ -120,7 +118,7 @@ def record_input_files(record: TrialRecord, config: TrialConfig) -> None:
     environment = record.environment()
     environment.pop("watched_files", None)
     environment.pop("code_warnings", None)
-    record.write_environment({**environment, PROGRAM_KEY: describe_command_inputs(config, record.identity().variant)})
+    record.write_environment({**environment, "program": describe_command_inputs(config, record.identity().variant)})
 
 
 def list_changed_inputs(

@@ -19,8 +19,6 @@ from minrl.records.checksums import write_checksums
 from minrl.records.directory import (
     MIRROR_FILE,
     OUTPUT_DIR,
-    PROGRAM_KEY,
-    TRAINED_KEY,
     LifecycleState,
     MetricLine,
     TrialIdentity,
@@ -90,11 +88,11 @@ def run_custom_trainer(
             record.create(
                 config,
                 identity,
-                {**collect_environment(), PROGRAM_KEY: describe_command_inputs(config, identity.variant)},
+                {**collect_environment(), "program": describe_command_inputs(config, identity.variant)},
             )
         with run_heartbeat(path) as report_phase, record_system_metrics(path, config.resources.gpus > 0):
             wait_for_previous_attempt(path)
-            if trained := record.environment().get(TRAINED_KEY):  # up to 0.9, it ended only after `evaluate`
+            if trained := record.environment().get("trained"):  # up to 0.9, it ended only after `evaluate`
                 attempt = _TrainerAttempt(config, record, stdout_file, tracking, resumes=True, reads=False)
                 yield from attempt.run(report_phase, EarlyStop(LifecycleState.done, trained["reason"] or ""))
                 return

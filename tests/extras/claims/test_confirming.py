@@ -9,9 +9,9 @@ from rich.console import Console
 
 from minrl.core.errors import ConfigError
 from minrl.extras.claims.confirming import plan_confirmation_sweep, read_spec_from_archive
+from minrl.records.plan import write_plan
 from minrl.sweeps.file.spec import find_sweep_file, load_spec
 from minrl.sweeps.planning.choices import PlanChoices
-from minrl.sweeps.planning.trials import write_plan
 from minrl.sweeps.running.plan_report import PlanReport
 from minrl.sweeps.running.submission import Submission, plan_sweep
 from minrl.sweeps.running.submitting import build_submission_record

@@ -10,8 +10,8 @@ from mlflow import MlflowClient
 
 from minrl.analysis.compare.brief import Brief
 from minrl.core import keys
+from minrl.records.plan import read_plan
 from minrl.records.tracking.store import search_runs_by_tags
-from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.running.mlflow_run import finish_mlflow_sweep_run, open_sweep_run
 from minrl.sweeps.running.queue import JobQueue
 from tests.in_process import run_minrl

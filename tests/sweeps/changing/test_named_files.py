@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from minrl.records.directory import PROGRAM_KEY, TrialRecord
+from minrl.records.directory import TrialRecord
 from minrl.records.source import list_private_files
 from tests.sweeps.changing.cheap_trainer import Study
 from tests.sweeps.changing.shell_study import COMMAND, TRAIN, ShellStudy
@@ -121,7 +121,7 @@ def test_an_output_of_an_earlier_release_keeps_the_trial(study):
     study.submit()
     record, ids = TrialRecord(study.rows()[0].path), study.list_ids()
     environment = {key: value for key, value in record.environment().items() if key != "watched_files"}
-    environment[PROGRAM_KEY]["wrote"] = ["conf.yaml"]
+    environment["program"]["wrote"] = ["conf.yaml"]
     record.write_environment(environment)
     study.write({"conf.yaml": "written"})
     study.submit()

@@ -7,11 +7,12 @@ import pytest
 import minrl as library
 from minrl.config.compose import compose
 from minrl.config.preset_files import list_presets
+from minrl.records.plan import read_plan
 from minrl.sweeps.file.changes import SweepChanges, apply_sweep_changes
 from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps, load_spec
 from minrl.sweeps.file.writing import format_commented_sweep, write_new_sweep_file
 from minrl.sweeps.planning.main_settings import MAIN_SETTINGS, describe_main_settings
-from minrl.sweeps.planning.trials import expand_to_trials, read_plan
+from minrl.sweeps.planning.trials import expand_to_trials
 
 
 @pytest.fixture(autouse=True)

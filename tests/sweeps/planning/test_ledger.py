@@ -15,6 +15,7 @@ import pytest
 from minrl.core import keys
 from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus
 from minrl.records.owner import HEARTBEAT_FILE, lock_trial_dir, read_current_phase, run_heartbeat
+from minrl.records.plan import read_plan, write_plan
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning import ledger
@@ -26,14 +27,7 @@ from minrl.sweeps.planning.ledger import (
     read_ledger,
     read_trial_rows,
 )
-from minrl.sweeps.planning.trials import (
-    PlannedTrial,
-    build_plan,
-    expand_to_trials,
-    list_all_seeds,
-    read_plan,
-    write_plan,
-)
+from minrl.sweeps.planning.trials import PlannedTrial, build_plan, expand_to_trials, list_all_seeds
 from minrl.sweeps.progress.table import format_state_counts
 from minrl.sweeps.running.repair.leftovers import describe_resumed_trials
 

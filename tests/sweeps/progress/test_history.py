@@ -9,10 +9,11 @@ import yaml
 
 from minrl.core.errors import ConfigError
 from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.records.plan import PLAN_FILE, write_plan
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import TrialState
-from minrl.sweeps.planning.trials import PLAN_FILE, build_plan, expand_to_trials, write_plan
+from minrl.sweeps.planning.trials import build_plan, expand_to_trials
 from minrl.sweeps.progress.history import NOTES_FILE, add_note, list_submitted_sweeps, read_notes
 
 

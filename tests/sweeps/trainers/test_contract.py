@@ -17,7 +17,7 @@ import pytest
 
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core.errors import ConfigError, RankDiedError
-from minrl.records.directory import PROGRAM_KEY, LifecycleState, TrialRecord
+from minrl.records.directory import LifecycleState, TrialRecord
 from minrl.records.reevaluation import read_final_metrics, select_results
 from minrl.records.repair import find_record_damage
 from minrl.records.tracking.store import MlflowTarget
@@ -310,7 +310,7 @@ def test_a_trial_of_an_earlier_release_stays_done(tmp_path):
     record = sweep.record
     environment = record.environment()
     record.write_environment(
-        {**environment, PROGRAM_KEY: {key: environment[PROGRAM_KEY][key] for key in ("command", "files")}}
+        {**environment, "program": {key: environment["program"][key] for key in ("command", "files")}}
     )
     assert sweep.record.path == record.path
 

@@ -13,6 +13,7 @@ from minrl.config.schema import ProgramConfig
 from minrl.core import keys
 from minrl.core.host import available_cores
 from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.records.plan import write_plan
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.estimate.duration import (
     compute_local_concurrency,
@@ -23,7 +24,7 @@ from minrl.sweeps.planning.estimate.duration import (
 from minrl.sweeps.planning.estimate.needs import estimate_local_seconds
 from minrl.sweeps.planning.estimate.totals import describe_cost
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
-from minrl.sweeps.planning.trials import PlannedTrial, build_plan, expand_to_trials, write_plan
+from minrl.sweeps.planning.trials import PlannedTrial, build_plan, expand_to_trials
 from minrl.sweeps.trainers.custom.command_trainer import CommandTrainer
 from tests.model_configs import write_model_config
 

@@ -11,10 +11,11 @@ import pytest
 from minrl.core.errors import ConfigError
 from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus
 from minrl.records.owner import HEARTBEAT_FILE, lock_trial_dir
+from minrl.records.plan import write_plan
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
-from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
+from minrl.sweeps.planning.trials import build_plan, expand_to_trials
 from minrl.sweeps.progress.table import format_state_counts, format_trial_details
 from minrl.sweeps.running.repair.stopping_trial import find_trial, stop_trial, undo_trial_stop
 

@@ -16,9 +16,10 @@ from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.core.errors import ConfigError
 from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
+from minrl.records.plan import write_plan
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.trials import build_plan, expand_to_trials, write_plan
+from minrl.sweeps.planning.trials import build_plan, expand_to_trials
 from minrl.sweeps.running.locks import lock_sweep
 from minrl.sweeps.running.repair.faults import repair_fault
 from minrl.sweeps.running.repair.store_faults import find_mlflow_faults

@@ -6,10 +6,11 @@ from pathlib import Path
 import pytest
 
 from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.records.plan import write_plan
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.sweeps.planning.trials import PlannedTrial, build_plan, expand_to_trials, write_plan
+from minrl.sweeps.planning.trials import PlannedTrial, build_plan, expand_to_trials
 from minrl.sweeps.running.workers.dead_trials import record_process_death, record_trial_failure
 
 SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorithm=grpo",)}, seeds=(0,))
