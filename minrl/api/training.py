@@ -113,7 +113,7 @@ def train(
     overrides = as_overrides(settings)
     options = name, resolve_runs_dir(runs_dir), resolve_tracking_uri(tracking_uri), offline
     path, exit_code = call_in_child(
-        "minrl.trainer.trial.single:train_single_trial", overrides, *options, path=find_custom_code_dirs(overrides)
+        "minrl.api.single_trial:train_single_trial", overrides, *options, path=find_custom_code_dirs(overrides)
     )
     record = TrialRecord(path.absolute())
     status = record.status()

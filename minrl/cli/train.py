@@ -28,7 +28,7 @@ def train_command(
     again to resume. The trained model is in <runs>/single/<trial>/policy, in
     Hugging Face format.
     """
-    from minrl.trainer.trial.single import train_single_trial
+    from minrl.api.single_trial import train_single_trial
 
     _, exit_code = train_single_trial(overrides or [], name, runs_dir, tracking_uri, offline)
     if exit_code:

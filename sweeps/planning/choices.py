@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from minrl.config import TrialConfig
 from minrl.records.submissions import SubmissionRecord
 from minrl.sweeps.file.changes import ALL_TRIALS, TrialSelection
 
@@ -40,6 +41,7 @@ class PlanChoices:
         confirms: Set if the sweep is a confirmation (`extras.claims.confirming`).
         resumes: Set if the user has named the sweep instead of its file. The trials are then those of this record.
         trusts_resumed: Whether this user has submitted that record, so that its code needs no permission.
+        single: Set by `minrl train`, which has no file: the settings of its one trial (`running.single_trial`).
     """
 
     added_seeds: tuple[int, ...] = ()
@@ -55,3 +57,4 @@ class PlanChoices:
     confirms: ClaimConfirmation | None = None
     resumes: SubmissionRecord | None = None
     trusts_resumed: bool = False
+    single: TrialConfig | None = None

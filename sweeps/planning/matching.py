@@ -81,7 +81,7 @@ def adopt_stored_trials(
             trial = named
         else:
             can_share_id = source_id and source_id not in taken and not (sweep_dir / named.directory).exists()
-            trial = named if can_share_id else _with_unused_id(trial, {*used_ids, *taken})
+            trial = named if can_share_id else with_unused_id(trial, {*used_ids, *taken})
             trial = replace(trial, origin=None if source is None else str(source.relative_to(sweep_dir)))
         taken.add(trial.identity.trial_id)
         adopted.append(trial)
@@ -104,7 +104,9 @@ def pin_recorded_base_models(
     return [replace(trial, base=pinned.get(trial.base, trial.base)) for trial in trials]
 
 
-def reject_old_training(spec: SweepSpec, trials: Sequence[PlannedTrial], sweep_dir: Path) -> None:
+def reject_old_training(
+    spec: SweepSpec, trials: Sequence[PlannedTrial], sweep_dir: Path, has_file: bool = True
+) -> None:
     """Raises `ConfigError` if one of these trials has steps left that minrl can no longer take as it began."""
     stuck: dict[tuple[str, str], list[int]] = defaultdict(list)
     for trial in trials:
@@ -118,9 +120,10 @@ def reject_old_training(spec: SweepSpec, trials: Sequence[PlannedTrial], sweep_d
     options = f"--variants {','.join(dict.fromkeys(name for (_, name), found in stuck.items() if found == seeds))}"
     if not any(has_replaced_rewards(spec, trial) for trial in trials if trial.identity.variant == variant):
         options += f" --seeds {format_seed_ranges(sorted(set(seeds))).replace(' ', '')}"
+    advice = f"run the sweep's file with --retrain {options}" if has_file else "add --name"
     raise ConfigError(
         f"{variant}, seed {seeds[0]} cannot continue, because {reason}. Its results stay readable. "
-        f"To train it from the start, run the sweep's file with --retrain {options}"
+        f"To train it from the start, {advice}"
     )
 
 
@@ -188,7 +191,7 @@ def _is_over(folder: Path, steps: int) -> bool:
     return _is_finished(read_status_despite_loss(TrialRecord(folder)), steps) or read_stop_request(folder) is not None
 
 
-def _with_unused_id(trial: PlannedTrial, used_ids: Collection[str]) -> PlannedTrial:
+def with_unused_id(trial: PlannedTrial, used_ids: Collection[str]) -> PlannedTrial:
     while trial.identity.trial_id in used_ids:
         trial = with_id(trial, hash_json([trial.identity.trial_id]))
     return trial

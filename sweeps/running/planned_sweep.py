@@ -176,13 +176,15 @@ def match_sweep(
     history: SweepHistory,
     trials: Sequence[PlannedTrial],
     is_worker: bool = False,
+    stored: Sequence[StoredTrial] | None = None,
 ) -> PlannedSweep:
     """Gives each trial the id of a stored one that is the same, or else a new one.
 
+    stored: the trials to choose from; by default all that the sweep ever had.
     Raises `ConfigError` if a trial cannot continue, or an archive cannot be read.
     """
     sweep = PlannedSweep(spec, choices, history, trials)
-    stored = read_stored_trials(history)
+    stored = read_stored_trials(history) if stored is None else stored
     if choices.resumes is None:  # otherwise the submission has the ids
         edits = ProjectEdits(history, spec.folder, choices.accept_edits)
         same = find_same_trials(trials, stored, TrialComparer(history.sweep_dir, spec.folder, edits, stored))
@@ -197,7 +199,7 @@ def match_sweep(
         trial for trial in sweep.trials if choices.selection.includes(trial.identity.variant, trial.identity.seed)
     ]
     if not choices.only_evaluates:
-        reject_old_training(spec, selected, history.sweep_dir)
+        reject_old_training(spec, selected, history.sweep_dir, has_file=choices.single is None)
     if choices.accept_edits:
         review_edits(sweep, trains_here=True)  # rejects a name that no trial has used
     return sweep
@@ -257,6 +259,7 @@ def _reuse_finished_trials(sweep: PlannedSweep, stored: Sequence[StoredTrial]) -
         for trial in sweep.trials
         if not (trial.origin or trial.replacement or trial.identity.trial_id in history.retrained_ids)
         and not (sweep_dir / trial.directory).exists()
+        and choices.single is None
     ]
     archived: Mapping[str, ArchivedTrial] = {}
     if choices.reuse:

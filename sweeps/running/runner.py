@@ -5,6 +5,7 @@
 | `sweep`, `reevaluate`, `tune` | `ray_tune.runner.RayTuneRunner`         | Ray Tune, here or on a Ray cluster       |
 | `work`                        | `running.workers.runner.WorkerRunner`   | this process, next to other workers      |
 | `submit --slurm`              | `slurm.runner.SlurmRunner`              | Slurm's jobs, which follow with the above |
+| `train`                       | `running.own_process.OwnProcessRunner`  | this process                             |
 | `sweep --dry-run`             | `minrl.api.dry_run.DryRunner`           | nobody                                   |
 """
 

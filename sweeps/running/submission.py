@@ -12,6 +12,7 @@ from minrl.sweeps.planning.expansion import expand_sweep
 from minrl.sweeps.planning.history import SweepHistory, read_history
 from minrl.sweeps.running.options import RunOptions
 from minrl.sweeps.running.planned_sweep import PlannedSweep, attach_evaluations, match_sweep
+from minrl.sweeps.running.single_trial import plan_single_trial
 from minrl.sweeps.storage.interface import Storage
 
 
@@ -38,8 +39,10 @@ class Submission:
 def plan_sweep(submission: Submission, missing: list[str] | None = None) -> PlannedSweep:
     """Steps 1 and 2. Missing models and datasets are added to `missing`; without it, they raise an error."""
     spec, choices, options = submission.spec, submission.choices, submission.options
-    history = read_history(submission.sweep_dir)
     storage = options.storage
+    if choices.single is not None:
+        return attach_evaluations(plan_single_trial(spec, choices, submission.sweep_dir), storage)
+    history = read_history(submission.sweep_dir)
     spec = keep_planned_evaluation(spec, choices, history, storage)
     trials = expand_sweep(spec, choices, history, missing, storage.find_uncopyable_files)
     sweep = attach_evaluations(match_sweep(spec, choices, history, trials, options.is_worker), storage, missing)

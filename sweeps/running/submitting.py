@@ -72,6 +72,8 @@ def record_submission(
 
     Returns the sweep, too: it is planned again if another submission came first.
     """
+    if sweep.choices.single is not None:  # it has no history: its runner writes the record to the trial's folder
+        return sweep, build_submission_record(sweep, options, report, console)
     if read_plan(sweep.sweep_dir) != sweep.history.plan:
         console.print("another submission came first, so this one now changes the following")
         sweep = plan_again(sweep, options)
@@ -174,6 +176,8 @@ def build_submission_record(
 def _build_submission_plan(sweep: PlannedSweep, options: RunOptions, description: str) -> Plan:
     """The content of plan.json."""
     spec, choices, trials = sweep.spec, sweep.choices, sweep.trials
+    if choices.single is not None:
+        return build_plan(spec, trials, RESULTS_VERSION)
     previous = read_plan(sweep.sweep_dir)
     if choices.resumes is not None:
         plan = choices.resumes.plan.copy()

@@ -158,6 +158,8 @@ def check_sweep_data(sweep: PlannedSweep, console: Console) -> None:
         except MissingError:
             continue
         except ConfigError as error:
+            if data_key in to_run and sweep.choices.single is not None:
+                raise
             if data_key in to_run:
                 raise ConfigError(f"{sweep.spec.source}: variant {trial.identity.variant}: {error}") from error
             notes.append(str(error))

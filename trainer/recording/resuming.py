@@ -1,74 +1,34 @@
 """Resumes trials with changed settings, and records the changes."""
 
-import glob
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 from minrl.config import TrialConfig
 from minrl.config.compose import (
-    compose,
     flatten_config,
     flatten_config_dict,
-    override_key,
 )
-from minrl.config.schema import TRUNKS_KEY
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.records.checksums import CHECKSUMS_FILE
 from minrl.records.directory import (
     MIRROR_FILE,
     LifecycleState,
-    TrialIdentity,
     TrialRecord,
     TrialStatus,
 )
 from minrl.records.earlier_ends import save_earlier_end
 from minrl.records.environment import StoredChange
-from minrl.records.file_changes import FileChanges
 from minrl.records.reevaluation import delete_final_evaluation
 from minrl.records.upgrade import find_outdated_reason
 from minrl.trainer.custom_code.static_analysis import settings_read_by_custom_code
-from minrl.trainer.recording.input_hashes import is_output
-from minrl.trainer.recording.recipes import build_recipe, diff_inputs, diff_settings, read_recipe
-from minrl.trainer.recording.recorded_defaults import find_changed_defaults, keep_recorded_defaults
-
-ID_DIGITS = 8  # digits of the trial's id at the end of its folder's name
 
 
 def diff_configs(before: TrialConfig, after: TrialConfig) -> dict[str, tuple[object, object]]:
     """The settings that differ, each with both values."""
     old, new = flatten_config(before), flatten_config(after)
     return {key: (old.get(key), new.get(key)) for key in {**old, **new} if old.get(key) != new.get(key)}
-
-
-def find_trial_to_resume(
-    folder: Path, identity: TrialIdentity, config: TrialConfig, overrides: Sequence[str]
-) -> tuple[TrialIdentity, TrialConfig]:
-    """Finds the trial of `minrl train` in `folder` that has this name and recipe, perhaps from an earlier release.
-
-    Returns its identity and the configuration to resume it with, or `identity` and `config` if there is no such trial.
-    `overrides` are the settings as the user writes them now.
-    """
-    if (folder / identity.folder).exists():  # a damaged file is repaired when the trial resumes
-        return identity, config
-    records = [TrialRecord(path) for path in folder.glob(f"{glob.escape(identity.folder[:-ID_DIGITS])}*")]
-    file_changes = FileChanges(folder)
-    for record in sorted(records, key=lambda candidate: candidate.path.stat().st_mtime, reverse=True):
-        try:
-            recorded, environment = record.config(), record.environment()
-            given = environment.get("given", overrides)
-            named = {TRUNKS_KEY, *(override_key(override) for override in overrides if override not in given)}
-            changes = find_changed_defaults(recorded, compose(given)) if "given" in environment else []
-            resumed = keep_recorded_defaults(config, changes, named)
-            stored, planned = read_recipe(recorded, environment), build_recipe(resumed)
-            edits = [label for label in diff_inputs(stored, planned) if not is_output(label, environment, file_changes)]
-            if not edits and not diff_settings(stored, planned):
-                return record.identity(), resumed
-        except ConfigError, DamagedError, FileNotFoundError:  # damaged, or with settings that are no longer valid
-            continue
-    return identity, config
 
 
 def update_record_for_resume(record: TrialRecord, config: TrialConfig) -> TrialStatus | None:

@@ -157,18 +157,22 @@ class Study:
         """This study has no final evaluation."""
 
     def _train(self, config, identity, path, *_, **__):
+        with lock_trial_dir(path):
+            yield from self.train_locked(config, identity, path)
+
+    def train_locked(self, config, identity, path, **environment):
         record, steps = TrialRecord(path), config.trainer.steps
 
         def write_status(state):
             now = time.time()
             record.write_status(TrialStatus(state, step, steps, now, now, os.getpid(), socket.gethostname()))
 
-        with lock_trial_dir(path), run_heartbeat(path):
+        with run_heartbeat(path):
             if not record.exists:
                 record.create(
                     config,
                     identity,
-                    {"code_hash": RESULTS_VERSION, "model_contents": None, **input_hashes_entry(config)},
+                    {"code_hash": RESULTS_VERSION, "model_contents": None, **input_hashes_entry(config), **environment},
                 )
                 record.append_metrics(0, {ACCURACY: 0.0})
             update_record_for_resume(record, config)

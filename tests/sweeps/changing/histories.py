@@ -21,7 +21,7 @@ from minrl.records.directory import MetricLine
 from minrl.records.reevaluation import write_final_metrics
 from minrl.trainer.custom_code.loading import import_custom_object
 from tests.sweeps.changing.cheap_trainer import Killed, Study
-from tests.sweeps.changing.ways_to_start import WAYS_TO_START, by_sweep
+from tests.sweeps.changing.ways_to_start import WAYS_TO_START, by_sweep, train
 
 # Names that look like those of secrets, outputs, notes, standard modules, or each other.
 PARAMETERS = ("token_mask", "pass_rate", "dataset_key", "secret_word", "mode")
@@ -176,6 +176,12 @@ class EditedProject(Study):
         """way: one of `WAYS_TO_START`."""
         self.save()
         return way(self, "--allow-command", *options, codes=codes)
+
+    def train(self, label, seed):
+        """Runs `minrl train` with the settings of one trial of the sweep. Returns the trial's folder."""
+        self.save()
+        content = self._describe_settings()
+        return train(self, *content["overrides"], *content["variants"][label], f"seed={seed}", "--name", label)[0]
 
     def take_step(self, config, path, step):
         function = import_custom_object("algorithm.step", config.algorithm.step, "function")

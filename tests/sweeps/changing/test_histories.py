@@ -131,6 +131,22 @@ def test_the_race_of_a_search_depends_on_the_file_alone(tmp_path, monkeypatch, h
     play(tmp_path, monkeypatch, has_custom_trainer, seed, edits, search=(2, 4), seeds=(0, 1, 2))
 
 
+@pytest.mark.parametrize("seed", range(int(os.environ.get("MINRL_TEST_SEQUENCES", "2"))))
+def test_train_gives_the_trial_that_a_fresh_sweep_would_have(tmp_path, monkeypatch, seed):
+    """It has no verdict to withhold, so each result must be that of the present files."""
+    generator = random.Random(f"{seed} train")
+    project = EditedProject(tmp_path, monkeypatch, False, generator.choice)
+    user, folders = User(project, generator), {}
+    for _ in range(3 * NUM_ROUNDS):
+        (label, trial_seed), used = next(iter(project.state.list_used().items()))
+        folder = project.train(label, trial_seed)
+        assert json.loads((folder / "used.json").read_text()) == used
+        trained = folder, (folder / "used.json").stat().st_mtime_ns
+        key = repr((label, used, project.state.levels))  # only a submitted copy shows that a function is unused
+        assert folders.setdefault(key, trained) == trained, "an unchanged trial is trained again"
+        user.edit()
+
+
 def play_until_a_fault_shows(folder, monkeypatch, has_custom_trainer, edits):
     with pytest.raises(AssertionError, match="a verdict rests on scores that the file does not give"):  # noqa: PT012
         for seed in range(20):

@@ -5,6 +5,7 @@ Workers and Python train in this process. Slurm is two scripts that stand in for
 
 import os
 import pkgutil
+import re
 import shlex
 import sys
 from contextlib import chdir, redirect_stdout, suppress
@@ -14,6 +15,7 @@ from unittest.mock import patch
 
 import minrl
 from minrl.core.errors import TrialError
+from minrl.records.directory import TrialRecord
 from minrl.sweeps.running.workers.process import TrialProcessResult
 from tests.sweeps.without_ray import NoBases
 
@@ -64,6 +66,23 @@ def by_python(study, *options, codes=(0,)):
 
 
 WAYS_TO_START = (by_sweep, by_worker, by_slurm, by_python)
+
+
+def train(study, *arguments, codes=(0,)):
+    """`minrl train` with the study's trainer. Returns the trial's folder if it has ended, and what was printed."""
+
+    def run_locked_trial(setup):
+        yield from study.train_locked(setup.config, setup.identity, setup.path, given=setup.overrides)
+        (setup.path / "policy").mkdir(exist_ok=True)
+        yield TrialRecord(setup.path).status()
+
+    with (
+        patch("minrl.trainer.trial.run.run_locked_trial", run_locked_trial),
+        patch("minrl.trainer.trial.base_models.ensure.ensure_base_model"),
+    ):
+        printed = study.minrl("train", "--offline", *arguments, codes=codes)
+    model = re.search(r"done: (\S+)/policy", printed)
+    return model and study.folder / model[1], printed
 
 
 def _call_here(function, *arguments, path):

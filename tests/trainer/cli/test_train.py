@@ -77,6 +77,11 @@ def test_a_run_shows_its_steps_and_leaves_a_policy_that_can_be_evaluated(
     assert again.returncode == 0
     assert again.stdout.startswith("already done")
 
+    edited = minrl("train", "algorithm=grpo", *quick, "evaluation.final_k=3")
+    assert "the edit of evaluation.final_k is the evaluation k-3" in edited.stdout, edited.stderr
+    assert only_trial(tmp_path).status() == status
+    assert any(key.endswith("k-3/final/all/average_at_3") for key in client.get_run(mirrored.info.run_id).data.metrics)
+
     evaluated = minrl("evaluate", str(record.path), "--k", "2", "--problems", "8")
     assert evaluated.returncode == 0, evaluated.stderr
     assert "average@2" in evaluated.stdout

@@ -8,13 +8,11 @@ import pytest
 from minrl.config import TrialConfig
 from minrl.config.compose import compose
 from minrl.core import keys
-from minrl.core.errors import ConfigError, DamagedError
+from minrl.core.errors import ConfigError
 from minrl.core.files import RUNS_FORMAT_VERSION, write_checksummed_json
 from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord
-from minrl.records.result_versions import RESULTS_VERSION
 from minrl.trainer.recording import trial_ids
 from minrl.trainer.recording.recorded_defaults import find_changed_defaults, keep_recorded_defaults
-from minrl.trainer.recording.resuming import find_trial_to_resume
 from minrl.trainer.trial.run import run_locked_trial
 from minrl.trainer.trial.state import TrialSetup
 from tests.ids import is_same_experiment
@@ -90,42 +88,10 @@ def test_a_trial_that_needs_too_much_memory_continues_with_smaller_micro_batches
     config = tiny_config("algorithm=grpo", "trainer.steps=4")
     record = _run(config, tmp_path / "trial", bases_dir, steps=2)
     smaller = tiny_config("algorithm=grpo", "trainer.steps=4", "engine.micro_batch_tokens=64")
-    identity, resumed = find_trial_to_resume(tmp_path, _identity(smaller), smaller, ["engine.micro_batch_tokens=64"])
-    assert identity.trial_id == _identity(smaller).trial_id, "the folder has no name of a trial's"
-    record = _run(resumed, record.path, bases_dir)
+    record = _run(smaller, record.path, bases_dir)
     assert [line.step for line in record.metric_lines()] == [0, 1, 2, 3, 4]
     [change] = record.environment()["changes"]
     assert (change["step"], change["settings"]) == (2, {"engine.micro_batch_tokens": [4096, 64]})
-
-
-def _begin(folder: Path, config: TrialConfig, **environment: object) -> TrialRecord:
-    record = TrialRecord(folder / _identity(config).folder)
-    record.create(config, _identity(config), environment)
-    return record
-
-
-WRITTEN = ["algorithm=grpo", "seed=1"]
-
-
-def test_recorded_overrides_decide_which_trial_resumes(tmp_path: Path) -> None:
-    """As if a later release had another learning rate by default: the trial keeps its own until the user changes it."""
-    former = compose([*WRITTEN, "optim.lr=0.5"])
-    begun = _begin(tmp_path, former, code_hash=RESULTS_VERSION, **{"given": WRITTEN})
-    config = compose(WRITTEN)
-    assert find_trial_to_resume(tmp_path, _identity(config), config, WRITTEN) == (begun.identity(), former)
-    other = compose([*WRITTEN, "optim.lr=0.1"])
-    assert find_trial_to_resume(tmp_path, _identity(other), other, WRITTEN) == (_identity(other), other)
-
-
-@pytest.mark.parametrize("other_settings", [[], ["optim.lr=0.5"]], ids=["the same trial", "another trial"])
-def test_a_damaged_config_does_not_keep_a_trial_from_starting(tmp_path: Path, other_settings: list[str]) -> None:
-    config, recorded = compose(["algorithm=grpo"]), compose(["algorithm=grpo", *other_settings])
-    record = TrialRecord(tmp_path / _identity(recorded).folder)
-    record.path.mkdir()
-    (record.path / "config.yaml").write_text("")
-    with pytest.raises(DamagedError):
-        record.config()
-    assert find_trial_to_resume(tmp_path, _identity(config), config, ["algorithm=grpo"]) == (_identity(config), config)
 
 
 def test_resume_applies_user_changes_but_not_changed_presets() -> None:
@@ -138,8 +104,9 @@ def test_resume_applies_user_changes_but_not_changed_presets() -> None:
 
 
 def test_a_folder_of_a_newer_release_is_left_alone(tmp_path: Path) -> None:
-    config = compose(WRITTEN)
-    record = _begin(tmp_path, config)
+    config = compose(["algorithm=grpo", "seed=1"])
+    record = TrialRecord(tmp_path / _identity(config).folder)
+    record.create(config, _identity(config), {})
     write_checksummed_json(
         record.path / "environment.json", {**record.environment(), "format": RUNS_FORMAT_VERSION + 1}
     )

@@ -12,11 +12,13 @@ from types import SimpleNamespace
 
 import pytest
 
+from minrl.api.single_trial import train_single_trial
 from minrl.core.errors import ConfigError
 from minrl.core.gpus import name_gpus_by_number
 from minrl.core.locks import hold_file_lock
 from minrl.records.owner import SUBPROCESS_LOCK_FILE
-from minrl.trainer.trial import gpus, single
+from minrl.sweeps.running import single_trial
+from minrl.trainer.trial import gpus
 from minrl.trainer.trial.gpus import (
     VISIBLE_DEVICES_VARIABLE,
     MachineGpus,
@@ -236,9 +238,9 @@ def test_train_takes_a_small_gpu_only_if_its_trial_fits_there(small_mib, chosen,
     mock.show_unequal(small_mib, 24000)  # a toy trial needs a little more than 2 GiB
     assert MachineGpus().reserve(TRIAL, 1) == ("GPU-1abc",)
     monkeypatch.setattr(gpus, "time", SimpleNamespace(**vars(time) | {"sleep": lambda _: release_gpus(TRIAL)}))
-    monkeypatch.setattr(single, "make_local_preflight_checks", lambda runs_dir: [check])
+    monkeypatch.setattr(single_trial, "make_local_preflight_checks", lambda runs_dir: [check])
     with pytest.raises(ConfigError, match=f"^{chosen}$"):
-        single.train_single_trial(["resources.gpus=1"], None, tmp_path, None, offline=True)
+        train_single_trial(["resources.gpus=1"], None, tmp_path, None, offline=True)
 
 
 def test_train_has_its_gpu_before_a_check_can_start_cuda(mock, monkeypatch, tmp_path):
@@ -246,7 +248,7 @@ def test_train_has_its_gpu_before_a_check_can_start_cuda(mock, monkeypatch, tmp_
         raise ConfigError(os.environ[VISIBLE_DEVICES_VARIABLE])
 
     mock.show(23100, 0)
-    monkeypatch.setattr(single, "make_local_preflight_checks", lambda runs_dir: [check])
+    monkeypatch.setattr(single_trial, "make_local_preflight_checks", lambda runs_dir: [check])
     with pytest.raises(ConfigError, match=r"^GPU-1abc$"):
-        single.train_single_trial(["resources.gpus=1"], None, tmp_path, None, offline=True)
+        train_single_trial(["resources.gpus=1"], None, tmp_path, None, offline=True)
     assert MachineGpus().reserve(OTHER, 1) == ("GPU-1abc",)
