@@ -24,7 +24,8 @@ from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.code import use_kept_code
 from minrl.sweeps.planning.history import SweepHistory
-from minrl.sweeps.planning.ledger import MAIN_RESULT, TrialRow, TrialState, read_ledger
+from minrl.sweeps.planning.ledger import MAIN_RESULT, TrialState, read_ledger
+from minrl.sweeps.planning.matched_trial import MatchedTrial
 from minrl.sweeps.planning.plan_changes import format_trial_names
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.custom_code.permission import check_task_code_allowed
@@ -216,16 +217,15 @@ def _reject_unused_settings(settings: Sequence[str]) -> None:
             raise ConfigError(f"{key} is no setting of the evaluation of a trained model: {advice}")
 
 
-def describe_evaluations(
-    evaluations: Sequence[NamedEvaluation], trials: Sequence[PlannedTrial], rows: Sequence[TrialRow]
-) -> Iterator[str]:
+def describe_evaluations(evaluations: Sequence[NamedEvaluation], matches: Sequence[MatchedTrial]) -> Iterator[str]:
     """Lines on the questions that do not count, and on the trials that cannot be evaluated."""
     for named in evaluations:
         if named.left_out:
             questions = pluralize(len(named.left_out), "question")
             yield f"{named.name} leaves out {questions} of the training set, for all trials"
     rows_by_names = defaultdict(list)
-    for trial, row in zip(trials, rows, strict=True):
+    for match in matches:
+        trial, row = match.trial, match.row
         if trial.unreachable_results and row.state is not TrialState.diverged:  # which never had a model to evaluate
             rows_by_names[", ".join(name or MAIN_RESULT for name in trial.unreachable_results)].append(row)
     for joined, group in rows_by_names.items():

@@ -3,7 +3,7 @@
 import os
 import shlex
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from pathlib import Path
@@ -21,10 +21,12 @@ from minrl.records.submissions import hash_code, read_submissions
 from minrl.sweeps.planning.edits import ACCEPT_EDIT, EditReview
 from minrl.sweeps.planning.history import read_stored_trial
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_trial_rows
+from minrl.sweeps.planning.matched_trial import MatchedTrial
 from minrl.sweeps.planning.present_project import list_changed_data
 from minrl.sweeps.planning.retraining import RETRAIN
 from minrl.sweeps.planning.sameness import read_stored_recipe
 from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.sweeps.planning.work_sources import WorkSource
 from minrl.sweeps.trainers.interface import Trainer
 from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
 from minrl.trainer.recording.recipes import diff_settings
@@ -64,17 +66,11 @@ class TrialChange:
 
 
 class PlanComparison:
-    """Compares planned trials with the sweep's last submission. `folder` has the sweep file.
+    """Compares planned trials with the sweep's last submission. `folder` has the sweep file."""
 
-    reused: for the ids of trials that are finished elsewhere, the name of that sweep or archive.
-    """
-
-    def __init__(
-        self, sweep_dir: Path, folder: Path, has_to_run: Callable[[TrialRow], bool], reused: Mapping[str, str]
-    ) -> None:
+    def __init__(self, sweep_dir: Path, folder: Path, has_to_run: Callable[[TrialRow], bool]) -> None:
         self._sweep_dir, self._folder = sweep_dir, folder
         self._has_to_run = has_to_run
-        self._reused = reused
         entries = (read_plan(sweep_dir) or EMPTY_PLAN)["trials"]
         record = read_search_record(sweep_dir)
         self._unneeded = set(record["outcome"]["unneeded"] if record else ())
@@ -82,9 +78,9 @@ class PlanComparison:
         self._labels = {row.label for row in self._previous.values()}
         self._submitted = next((record.trials for record in read_submissions(sweep_dir, limit=1)), {})
 
-    def list_changes(self, trials: Sequence[PlannedTrial], rows: Sequence[TrialRow]) -> list[TrialChange]:
-        changes = [self._find_change(trial, row) for trial, row in zip(trials, rows, strict=True)]
-        names = {row.name for row in rows}
+    def list_changes(self, matches: Sequence[MatchedTrial]) -> list[TrialChange]:
+        changes = [self._find_change(match) for match in matches]
+        trials, names = [match.trial for match in matches], {match.row.name for match in matches}
         still_used = {name for trial in trials for name in (trial.directory, trial.origin)}
         replaced_ids = {former for trial in trials if trial.replacement for former in trial.replacement.former_ids}
         for name, row in self._previous.items():
@@ -100,10 +96,11 @@ class PlanComparison:
                 changes.append(TrialChange(row, PlanAction.retire, reason))
         return changes
 
-    def _find_change(self, trial: PlannedTrial, row: TrialRow) -> TrialChange:
+    def _find_change(self, match: MatchedTrial) -> TrialChange:
+        trial, row = match.trial, match.row
         previous = self._previous.get(row.name)
         source = ""
-        if trial.origin is not None:
+        if match.source is WorkSource.other_name:
             label = TrialRecord(row.path).identity().point
             source = f" at step {row.step}" if label == row.label else f", formerly {label}"
         elif previous is None or previous.path != row.path:
@@ -114,10 +111,10 @@ class PlanComparison:
             return TrialChange(row, PlanAction.leave, "not selected")
         if row.is_trained:
             return TrialChange(row, PlanAction.evaluate, f"{', '.join(row.pending_evaluations)}, from the saved models")
-        if row.state is not TrialState.planned:
+        if match.source in (WorkSource.this_sweep, WorkSource.other_name):
             return _describe_started_trial(trial, row, source)
-        if row.trial_id in self._reused:
-            return TrialChange(row, PlanAction.keep, f"done in {self._reused[row.trial_id]}")
+        if trial.elsewhere is not None:
+            return TrialChange(row, PlanAction.keep, f"done in {trial.elsewhere.name}")
         if previous is None:
             return TrialChange(row, PlanAction.add, "new seed" if row.label in self._labels else "new", row.steps)
         if previous.state is TrialState.planned:
@@ -207,16 +204,16 @@ def count_changes(changes: Sequence[TrialChange], accepted: Sequence[str] = ()) 
     return ", ".join([*parts, *([f"accept {_join_names(accepted)}"] if accepted else [])])
 
 
-def describe_edits(review: EditReview, trials: Sequence[PlannedTrial], rows: Sequence[TrialRow]) -> Iterator[str]:
+def describe_edits(review: EditReview, matches: Sequence[MatchedTrial]) -> Iterator[str]:
     """Lines on the edits that the submission accepts, and on the trials whose origin is not the present state."""
     if review.newly_accepted:
         yield f"  accept as harmless: the edits of {_join_names(review.newly_accepted)}"
     if caches := sorted({f"{cache.name} (from {cache.source})" for cache in review.caches}):
         yield f"warning: delete these outdated caches, and train their readers again: {_join_names(caches)}"
     rows_by_names = defaultdict(list)
-    for trial, row in zip(trials, rows, strict=True):
-        if trial.directory in review.differing:
-            rows_by_names[review.differing[trial.directory]].append(row)
+    for match in matches:
+        if match.trial.directory in review.differing:
+            rows_by_names[review.differing[match.trial.directory]].append(match.row)
     for names, group in rows_by_names.items():
         subject = f"{pluralize(len(group), 'trial')} ({format_trial_names(group)})"
         yield f"warning: {subject} ran with another version of {_join_names(names)}"

@@ -32,6 +32,7 @@ from minrl.sweeps.planning.shared_evaluation import (
     choose_evaluation_temperature,
     with_evaluation_temperature,
 )
+from minrl.sweeps.planning.work_sources import FinishedElsewhere
 from minrl.sweeps.trainers.inputs import TrialInputs
 from minrl.sweeps.trainers.interface import GridCell, Trainer
 from minrl.sweeps.trainers.needs import Needs
@@ -59,6 +60,7 @@ class PlannedTrial:
     private_files: the code that has no copy, because it is private or ignored by git.
     kept_from: the number of the submission whose code it stays on, although the files have changed.
     origin: a folder in the sweep's folder that has this trial under another name. The trial starts as a copy of it.
+    elsewhere: the finished trial of another sweep or of an archive that it becomes a copy of.
     evaluations: those that it gets after its training. has_weights: false if it can get no further one.
     unreachable_results: the names of those that it lacks in that case.
     submitted_directory: the folder that its submission has named. Later releases may name it differently.
@@ -72,6 +74,7 @@ class PlannedTrial:
     code: CodeCopy = field(default_factory=dict, repr=False)
     kept_from: int | None = None
     origin: str | None = None
+    elsewhere: FinishedElsewhere | None = field(default=None, kw_only=True, compare=False, repr=False)
     private_files: tuple[str, ...] = field(default=(), kw_only=True)
     inputs: Mapping[str, str] = field(default_factory=dict, kw_only=True)
     rules: SettingRules = field(default=SettingRules(), kw_only=True, repr=False)

@@ -7,6 +7,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from rich.console import Console
 
 from minrl.core.signals import block_scheduler_signals
+from minrl.sweeps.planning.work_sources import WorkSource
 from minrl.sweeps.ray_tune.clusters.checks import check_cluster
 from minrl.sweeps.running.locks import is_sweep_running
 from minrl.sweeps.running.options import RunOptions
@@ -56,7 +57,7 @@ def start_ray_and_check_mlflow(
 
 def _start_ray_early(sweep: PlannedSweep, options: RunOptions, stop: StopRequest) -> AbstractContextManager[None]:
     """Starts Ray on this machine if there are trials to run, so that nothing is written if it cannot start."""
-    has_work = any(trial.identity.trial_id not in sweep.archived for trial in sweep.to_run)
+    has_work = any(sweep.has_to_run(match.row) and match.source is not WorkSource.archive for match in sweep.matches)
     is_running = is_sweep_running(SharedFolder(sweep.sweep_dir))
     is_elsewhere = options.trains_elsewhere or not options.storage.shares_runs_dir or is_running
     if not has_work or is_elsewhere or options.on_start is not None:  # Ray would keep the caller's output open

@@ -52,13 +52,13 @@ def build_plan_report(sweep: PlannedSweep, options: RunOptions) -> PlanReport:
         *describe_resumed_retraining(sweep),
         *sweep.spec.edit_notes,
         *_describe_search(sweep),
-        *describe_evaluations(sweep.evaluations, sweep.trials, sweep.rows),
+        *describe_evaluations(sweep.evaluations, sweep.matches),
     ]
     description = counts = ""
     with warn_on_error("the list of changes"):
         changes = list_plan_changes(sweep)
         review = review_edits(sweep, trains_here=not options.trains_elsewhere)
-        lines += [*format_changes(changes), *describe_edits(review, sweep.trials, sweep.rows)]
+        lines += [*format_changes(changes), *describe_edits(review, sweep.matches)]
         counts = count_changes(changes, review.newly_accepted)
     with warn_on_error("the description of the sweep"):
         description = describe_setup(sweep.trials)
@@ -123,10 +123,8 @@ def _print_archive_misses(sweep: PlannedSweep, console: Console) -> None:
 
 def list_plan_changes(sweep: PlannedSweep) -> list[TrialChange]:
     """What the submission does with each trial."""
-    sources = dict.fromkeys(sweep.archived, "an archive")
-    sources |= {trial_id: folder.parent.name for trial_id, folder in sweep.reused.items()}
-    comparison = PlanComparison(sweep.sweep_dir, sweep.spec.folder, sweep.has_to_run, sources)
-    changes = comparison.list_changes(sweep.trials, sweep.rows)
+    comparison = PlanComparison(sweep.sweep_dir, sweep.spec.folder, sweep.has_to_run)
+    changes = comparison.list_changes(sweep.matches)
     unneeded = set() if sweep.search is None else set(sweep.search.record["outcome"]["unneeded"])
     return [change for change in changes if change.row.trial_id not in unneeded]
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -12,7 +12,6 @@ from minrl.core.values import pluralize
 from minrl.records.evaluation import NamedEvaluation
 from minrl.records.origin import read_origin
 from minrl.records.origin_differences import read_accepted_edits
-from minrl.records.plan import Plan, read_plan
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.edits import EditReview, KeptTrial, ProjectEdits
@@ -26,6 +25,7 @@ from minrl.sweeps.planning.ledger import (
     read_trial_rows,
     select_needed_rows,
 )
+from minrl.sweeps.planning.matched_trial import MatchedTrial
 from minrl.sweeps.planning.matching import (
     adopt_stored_trials,
     find_same_trials,
@@ -38,12 +38,13 @@ from minrl.sweeps.planning.sameness import TrialComparer
 from minrl.sweeps.planning.search import SearchState, follow_search
 from minrl.sweeps.planning.search_terms import TrialEnd
 from minrl.sweeps.planning.trials import PlannedTrial, build_plan, build_plan_entries, with_id
+from minrl.sweeps.planning.work_sources import FinishedElsewhere, WorkSource
 from minrl.sweeps.storage.interface import Storage
-from minrl.sweeps.storage.other_sweeps import find_finished_elsewhere
+from minrl.sweeps.storage.other_sweeps import OtherSweepTrial, find_finished_elsewhere
 from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.trial_reuse import find_reusable_trials
-from minrl.trainer.evaluation.planned import KnownResult, adopt_stored_key
+from minrl.trainer.evaluation.planned import adopt_stored_key
 
 if TYPE_CHECKING:
     from minrl.sweeps.storage.archived_trials import ArchivedTrial
@@ -54,7 +55,6 @@ class PlannedSweep:
     """A sweep's trials with their ids, before the submission is recorded.
 
     history: the sweep's folder as the trials were matched with it.
-    reused, archived: the trials that are finished in another sweep or in an archive, by id.
     evaluations: the named ones, as the sweep defines them. Each trial has them as it gets them.
     missing: the models and datasets that this machine lacks.
     """
@@ -63,8 +63,6 @@ class PlannedSweep:
     choices: PlanChoices
     history: SweepHistory
     trials: Sequence[PlannedTrial]
-    reused: Mapping[str, Path] = field(default_factory=dict)
-    archived: Mapping[str, ArchivedTrial] = field(default_factory=dict)
     evaluations: Sequence[NamedEvaluation] = ()
     missing: Sequence[str] = ()
 
@@ -81,9 +79,21 @@ class PlannedSweep:
         return self.runs_dir / ".bases"
 
     @cached_property
+    def matches(self) -> list[MatchedTrial]:
+        """The record of each trial, with its state when this was first asked for."""
+        return [MatchedTrial(trial, row) for trial, row in zip(self.trials, self.read_rows(), strict=True)]
+
+    @property
     def rows(self) -> list[TrialRow]:
-        """The state of the trials when it was first asked for."""
-        return self.read_rows()
+        return [match.row for match in self.matches]
+
+    def list_archived(self) -> Mapping[str, ArchivedTrial]:
+        """The work of the trials that come from an archive, by id."""
+        if not self.choices.reuse:
+            return {}
+        from minrl.sweeps.storage.archived_trials import select_archived  # pandas takes a second to import
+
+        return select_archived(self.trials)
 
     @cached_property
     def search(self) -> SearchState | None:
@@ -92,11 +102,11 @@ class PlannedSweep:
             return None
         plan = build_plan(self.spec, self.trials, "")
         ends = list_trial_ends(self.rows)
-        for entry in plan["trials"]:
-            if (folder := self.reused.get(entry["trial_id"])) is not None:
+        for match, entry in zip(self.matches, plan["trials"], strict=True):
+            if match.source is WorkSource.other_sweep and (folder := match.trained_folder) is not None:
                 ends |= list_trial_ends(read_trial_rows(folder.parent, [entry | {"directory": folder.name}]))
         known = {}
-        for trial_id, archived in self.archived.items():
+        for trial_id, archived in self.list_archived().items():
             ends[trial_id] = TrialEnd(archived.row["state"], self.sweep_dir, None)
             if archived.row["state"] == TrialState.done:
                 known[trial_id] = archived.measure_for_search(self.spec.search["by"])
@@ -119,12 +129,12 @@ class PlannedSweep:
     @property
     def unfinished(self) -> list[PlannedTrial]:
         """The selected trials that are not finished here, whether the search needs them or not."""
-        return [trial for trial, row in zip(self.trials, self.rows, strict=True) if self.is_due(row)]
+        return [match.trial for match in self.matches if self.is_due(match.row)]
 
     @property
     def to_run(self) -> list[PlannedTrial]:
         """Those of `unfinished` that are needed now, or that belong to a value that the search has not dropped."""
-        return [trial for trial, row in zip(self.trials, self.rows, strict=True) if self.has_to_run(row)]
+        return [match.trial for match in self.matches if self.has_to_run(match.row)]
 
     @property
     def to_train(self) -> list[PlannedTrial]:
@@ -132,7 +142,7 @@ class PlannedSweep:
         return self.select_untrained(self.to_run)
 
     def select_untrained(self, trials: Sequence[PlannedTrial]) -> list[PlannedTrial]:
-        finished = self.reused.keys() | self.archived.keys() | {row.trial_id for row in self.rows if row.is_trained}
+        finished = {match.row.trial_id for match in self.matches if match.is_trained}
         return [trial for trial in trials if trial.identity.trial_id not in finished]
 
     @property
@@ -213,13 +223,13 @@ def attach_evaluations(sweep: PlannedSweep, storage: Storage, missing: list[str]
     if not any(by_trial):
         return replace(sweep, trials=[replace(trial, evaluations=()) for trial in sweep.trials])
     trials = []
-    for trial, row, planned in zip(sweep.trials, sweep.rows, by_trial, strict=True):
-        known, has_weights = [], True
-        if (archived := sweep.archived.get(row.trial_id)) is not None:
-            known = [KnownResult(logged.key, logged.settings) for logged in archived.results.values()]
-            has_weights = False
-        elif (source := sweep.reused.get(row.trial_id, row.path if row.is_trained else None)) is not None:
-            known, has_weights = list_known_results(source), storage.has_saved_models(source)
+    for match, planned in zip(sweep.matches, by_trial, strict=True):
+        trial, folder, known = match.trial, match.trained_folder, []
+        if trial.elsewhere is not None:
+            known = trial.elsewhere.list_results()
+        elif folder is not None:
+            known = list_known_results(folder)
+        has_weights = not match.is_trained or (folder is not None and storage.has_saved_models(folder))
         adopted = tuple(adopt_stored_key(evaluation, trial.recipe, known) for evaluation in planned)
         known_keys = {result.key for result in known}
         lacking = tuple(
@@ -281,12 +291,9 @@ def _reuse_finished_trials(sweep: PlannedSweep, stored: Sequence[StoredTrial]) -
     waiting = {trial.directory for trial in unstarted}
     renamed = {trial.directory: new for trial, new in zip(trials, named, strict=True) if trial.directory in waiting}
     reusable = find_reusable_trials(list(renamed.values()), sweep.runs_dir, but=sweep_dir.name)
-    return replace(
-        sweep,
-        trials=named,
-        reused={trial_id: row.path for trial_id, row in reusable.items()},
-        archived={renamed[name].identity.trial_id: found for name, found in archived.items()},
-    )
+    work: dict[str, FinishedElsewhere] = {renamed[name].identity.trial_id: found for name, found in archived.items()}
+    work |= {trial_id: OtherSweepTrial(row.path) for trial_id, row in reusable.items()}  # which has its models, too
+    return replace(sweep, trials=[replace(trial, elsewhere=work.get(trial.identity.trial_id)) for trial in named])
 
 
 def review_edits(sweep: PlannedSweep, trains_here: bool) -> EditReview:
@@ -295,19 +302,10 @@ def review_edits(sweep: PlannedSweep, trains_here: bool) -> EditReview:
     trains_here: the remaining trials get the libraries of this machine.
     """
     kept = []
-    for trial, row in zip(sweep.trials, sweep.rows, strict=True):
-        origin = None
-        other_plan: Plan | None = None
-        if row.state is not TrialState.planned:
-            keeps_steps = row.is_trained or row.state is TrialState.running or row.read_resume_step()
-            origin = read_origin(row.path) if keeps_steps else None
-        elif (source := sweep.reused.get(row.trial_id)) is not None:
-            origin, other_plan = read_origin(source), read_plan(source.parent)
-        elif (archived := sweep.archived.get(row.trial_id)) is not None:
-            origin, other_plan = archived.origin, archived.runs.plan
-        if origin is not None:
-            is_finished = row.is_trained or row.state is TrialState.planned
-            kept.append(KeptTrial(trial, origin, is_finished, read_accepted_edits(other_plan)))
+    for match in sweep.matches:
+        if (origin := match.read_origin()) is not None:
+            other_plan = None if match.trial.elsewhere is None else match.trial.elsewhere.plan
+            kept.append(KeptTrial(match.trial, origin, match.is_trained, read_accepted_edits(other_plan)))
     accepted = sweep.choices.accept_edits
     compares_libraries = bool(accepted) or (trains_here and bool(sweep.to_train))
     return ProjectEdits(sweep.history, sweep.spec.folder, accepted).review(sweep.trials, kept, compares_libraries)

@@ -50,6 +50,8 @@ from minrl.trainer.custom_code.loading import get_code_search_folder
 from minrl.trainer.recording.project_files import find_project_root
 
 AUTHOR_VARIABLE = "MINRL_AUTHOR"  # `minrl submit` sends the result of `describe_author` to the cluster
+# Entries of the plan that may differ between machines and releases, and that change nothing once all trials have ended.
+_ONLY_FOR_JOBS = ("settings", "scheduling", "private_key", "of", "code_hash", "format")
 
 
 class Turn(NamedTuple):
@@ -57,7 +59,7 @@ class Turn(NamedTuple):
 
     has_runners: other processes run the sweep, or jobs wait to do so.
     prepares_folders: this process may copy trials into the sweep's folder. Otherwise the runners of their jobs do.
-    joins: this process only joins others that run the same plan, so it need not record that plan again.
+    joins: others run the sweep or have finished it, so this process need not record the same plan again.
     """
 
     has_runners: bool
@@ -85,10 +87,10 @@ def record_submission(
         record = _keep_queued_trials(record, sweep.history.submissions[:1])
     if turn.prepares_folders:
         prepare_trial_folders(sweep, console)
-    if last is not None and turn.joins and _has_same_plan(record, last):
-        record = replace(record, plan=last.plan)
-    elif last is not None and options.is_worker and sweep.is_finished and _has_same_plan(record, last):
+    if last is not None and turn.joins and sweep.is_finished and _has_same_plan(record, last, _ONLY_FOR_JOBS):
         record = last
+    elif last is not None and turn.joins and _has_same_plan(record, last):
+        record = replace(record, plan=last.plan)
     else:
         publish_submission(shared, record, sweep.trials)
     update_search_record(shared, record.plan)
@@ -97,9 +99,10 @@ def record_submission(
     return sweep, record
 
 
-def _has_same_plan(record: SubmissionRecord, last: SubmissionRecord) -> bool:
-    first, second = (json.dumps({**each.plan, "submitted_at": None, "submission": None}) for each in (record, last))
-    return first == second
+def _has_same_plan(record: SubmissionRecord, last: SubmissionRecord, ignored: Sequence[str] = ()) -> bool:
+    blank = dict.fromkeys(("submitted_at", "submission", *ignored))
+    first, second = (json.loads(json.dumps({**each.plan, **blank})) for each in (record, last))
+    return bool(first == second)
 
 
 def _keep_queued_trials(record: SubmissionRecord, earlier: Sequence[SubmissionRecord]) -> SubmissionRecord:
@@ -203,14 +206,12 @@ def _build_submission_plan(sweep: PlannedSweep, options: RunOptions, description
         plan["confirms"] = dict(choices.confirms.claims)
     looks = choices.looks or (previous or EMPTY_PLAN).get("looks", ())
     plan |= {"settings": build_plan_settings(trials), "of": description, "looks": list(looks)}
-    if tried := list_tried_cells(sweep.history, trials, sweep.reused.values(), sweep.archived.values()):
+    if tried := list_tried_cells(sweep.history, trials, sweep.list_archived().values()):
         plan["tried"] = tried
     if find_secrets(plan):
         plan["private_key"] = (previous or EMPTY_PLAN).get("private_key") or read_mask_key()
     finished = {row.trial_id for row in sweep.needed_rows if row.is_trained}
-    plan["earlier_looks"] = list_earlier_looks(
-        previous, plan, finished, list_source_plans(sweep.reused, sweep.archived)
-    )
+    plan["earlier_looks"] = list_earlier_looks(previous, plan, finished, list_source_plans(trials))
     return plan
 
 

@@ -11,6 +11,7 @@ from minrl.sweeps.running.repair.leftovers import (
     describe_resumed_trials,
     repair_finished_trials,
 )
+from minrl.sweeps.storage.other_sweeps import OtherSweepTrial
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.trial_reuse import copy_from_origin, copy_reusable_trials
 
@@ -28,13 +29,12 @@ def prepare_trial_folders(sweep: PlannedSweep, console: Console) -> None:
     with warn_on_error("the list of resumed trials"):
         for line in describe_resumed_trials(rows):
             console.print(line, soft_wrap=True)
-    reused = copy_reusable_trials(
-        [trial for trial in to_run if trial.identity.trial_id in sweep.reused], sweep.sweep_dir
-    )
-    if sweep.archived:
+    in_other_sweeps = [trial for trial in to_run if isinstance(trial.elsewhere, OtherSweepTrial)]
+    reused = copy_reusable_trials(in_other_sweeps, sweep.sweep_dir)
+    if archived := sweep.list_archived():
         # Imported here, because pandas takes a second to import.
         from minrl.sweeps.storage.archives import restore_archived_trials
 
-        reused |= restore_archived_trials(sweep.archived, to_run, sweep.sweep_dir)
+        reused |= restore_archived_trials(archived, to_run, sweep.sweep_dir)
     for source, number in Counter(reused.values()).items():
         console.print(f"{number} of them are done in {source}, and are taken over from there", soft_wrap=True)

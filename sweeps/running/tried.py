@@ -25,16 +25,14 @@ if TYPE_CHECKING:
 
 
 def list_tried_cells(
-    history: SweepHistory,
-    trials: Sequence[PlannedTrial],
-    reused: Collection[Path],
-    archived: Collection[ArchivedTrial],
+    history: SweepHistory, trials: Sequence[PlannedTrial], archived: Collection[ArchivedTrial]
 ) -> list[TriedCell]:
-    """The entry ``tried`` of the plan that has `trials`. reused, archived: those of them that others have trained.
+    """The entry ``tried`` of the plan that has `trials`. archived: the work of those that come from archives.
 
     Once a finished cell leaves the plan, all finished cells are recorded, because its lead is known only from them.
     """
     cells = list((history.plan or EMPTY_PLAN).get("tried", ()))
+    reused = [trial.elsewhere.folder for trial in trials if trial.elsewhere and trial.elsewhere.folder]
     one_of_each = {trial.identity.point: trial for trial in trials}.values()
     planned = [(trial.identity.variant, _to_cell_settings(trial.config)) for trial in one_of_each]
     if _may_leave_results(history, trials):
@@ -50,17 +48,15 @@ def list_tried_cells(
     return cells
 
 
-def list_source_plans(
-    reused: Mapping[str, Path], archived: Mapping[str, ArchivedTrial]
-) -> list[tuple[Plan, list[str]]]:
+def list_source_plans(trials: Sequence[PlannedTrial]) -> list[tuple[Plan, list[str]]]:
     """The plan of each sweep and archive that has some of these trials, with their ids."""
     sources: dict[Path | int, tuple[Plan, list[str]]] = {}
-    for trial_id, folder in reused.items():
-        if folder.parent not in sources:
-            sources[folder.parent] = read_intact_plan(folder.parent) or EMPTY_PLAN, []
-        sources[folder.parent][1].append(trial_id)
-    for trial_id, trial in archived.items():
-        sources.setdefault(id(trial.runs), (trial.runs.plan or EMPTY_PLAN, []))[1].append(trial_id)
+    for trial in trials:
+        if (work := trial.elsewhere) is not None:
+            key = id(work.plan) if work.folder is None else work.folder.parent
+            if key not in sources:
+                sources[key] = work.plan or EMPTY_PLAN, []
+            sources[key][1].append(trial.identity.trial_id)
     return list(sources.values())
 
 

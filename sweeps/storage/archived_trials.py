@@ -22,7 +22,7 @@ from minrl.core.values import join_truncated, pluralize
 from minrl.records.environment import TrialEnvironment
 from minrl.records.hidden_edits import find_hidden_edits
 from minrl.records.origin import Origin
-from minrl.records.plan import EMPTY_PLAN
+from minrl.records.plan import EMPTY_PLAN, Plan
 from minrl.records.search import SearchResult
 from minrl.records.tracking.sending import MAX_PARAM_LENGTH
 from minrl.records.upgrade import find_outdated_reason
@@ -31,17 +31,29 @@ from minrl.sweeps.planning.present_project import has_present_inputs
 from minrl.sweeps.planning.sameness import list_reuse_obstacles
 from minrl.sweeps.planning.search_results import measure_trial
 from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.sweeps.planning.work_sources import WorkSource
 from minrl.sweeps.trainers.registry import get_trial_trainer
+from minrl.trainer.evaluation.planned import KnownResult
 from minrl.trainer.recording.recipes import Recipe
 
 
 @dataclass(frozen=True)
 class ArchivedTrial:
-    """A trial in an archive. row: its row of the run table. recipe: as the archive's plan has it, if it does."""
+    """A `FinishedElsewhere` in an archive. row: that of the run table. recipe: as its plan has it, if it does."""
 
     runs: Runs
     row: Mapping[Any, Any]
     recipe: Recipe | None
+    source = WorkSource.archive
+    name = "an archive"
+    folder = None
+
+    @property
+    def plan(self) -> Plan | None:
+        return self.runs.plan
+
+    def list_results(self) -> list[KnownResult]:
+        return [KnownResult(logged.key, logged.settings) for logged in self.results.values()]
 
     @property
     def origin(self) -> Origin | None:
@@ -60,6 +72,11 @@ class ArchivedTrial:
         former = LoggedEvaluation(result=next((entry.get("evaluate", "") for entry in entries), ""))
         logged = {HEADLINE: former, **read_logged_evaluations(self.runs)[self.row["run_id"]]}
         return {name: entry for name, entry in logged.items() if entry.key}
+
+
+def select_archived(trials: Sequence[PlannedTrial]) -> dict[str, ArchivedTrial]:
+    """The work of those trials that come from an archive, by id."""
+    return {trial.identity.trial_id: trial.elsewhere for trial in trials if isinstance(trial.elsewhere, ArchivedTrial)}
 
 
 def find_archived_trials(archives: Sequence[str], trials: Sequence[PlannedTrial]) -> dict[str, ArchivedTrial]:

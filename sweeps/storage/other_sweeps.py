@@ -2,17 +2,45 @@
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from minrl.config.compose import config_to_dict
 from minrl.config.stored_settings import upgrade_settings
+from minrl.records.origin import Origin, read_origin
 from minrl.records.plan import Plan, PlanEntry, list_sweep_folders, make_cell_key, read_cell_settings, read_intact_plan
+from minrl.sweeps.planning.evaluations import list_known_results
 from minrl.sweeps.planning.history import StoredTrial, SweepHistory, read_stored_trial
 from minrl.sweeps.planning.ledger import read_trial_rows
 from minrl.sweeps.planning.sameness import list_reuse_obstacles, read_stored_recipe
 from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.sweeps.planning.work_sources import WorkSource
+from minrl.trainer.evaluation.planned import KnownResult
 from minrl.trainer.recording.recipes import Recipe
+
+
+@dataclass(frozen=True)
+class OtherSweepTrial:
+    """A `FinishedElsewhere` in the runs folder."""
+
+    folder: Path
+    source = WorkSource.other_sweep
+
+    @property
+    def name(self) -> str:
+        return self.folder.parent.name
+
+    @property
+    def plan(self) -> Plan | None:
+        return read_intact_plan(self.folder.parent)
+
+    @property
+    def origin(self) -> Origin | None:
+        return read_origin(self.folder)
+
+    def list_results(self) -> list[KnownResult]:
+        return list_known_results(self.folder)
 
 
 def find_finished_elsewhere(

@@ -140,7 +140,8 @@ def test_an_evaluation_is_edited_removed_and_restored(run, write_spec, second_lo
 
     # Trials from an archive bring their evaluations, and have no weights for a further one.
     spec = trained_here.parent / "small.yaml"
-    run("sweep", spec, "--runs-dir", "other", "--reuse", "small.zip", "--offline")
+    for options in (["--dry-run"], ["--offline"]):
+        assert "--retrain" not in run("sweep", spec, "--runs-dir", "other", "--reuse", "small.zip", *options)
     restored = read_ledger(trained_here.parent / "other" / "small")
     assert [(row.state, row.metrics[key]) for row in restored] == [("done", row.metrics[key]) for row in rows]
     assert "has a saved model" in run("reevaluate", "small", "--runs-dir", "other", code=2)

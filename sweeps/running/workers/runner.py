@@ -66,7 +66,8 @@ class WorkerRunner(Runner):
         with lock_submissions(shared.path):
             repair_finished_trials(sweep.trials, sweep.read_rows(), self.console)
             has_others = bool(list_live_workers(shared) or (command and find_submitting_attempt(shared, command)))
-            yield Turn(has_others, prepares_folders=False, joins=has_others and read_stop_time(shared) is None)
+            joins = sweep.is_finished or (has_others and read_stop_time(shared) is None)
+            yield Turn(has_others, prepares_folders=False, joins=joins)
 
     def run(self, sweep: PlannedSweep, record: SubmissionRecord) -> int:
         shared, console, spec = self.shared, self.console, sweep.spec

@@ -169,7 +169,8 @@ def test_a_trial_that_was_kept_for_an_edited_value_is_trained_again(project, mon
         hide_edits(patch)
         project.submit()
     [stale] = project.rows()
-    assert "another " in project.minrl("sweep", "week", "--offline", "--allow-command", codes=(2,))
+    for command in (["sweep"], ["work"], ["sweep", "--dry-run"]):
+        assert "another " in project.minrl(*command, "week", "--offline", "--allow-command", codes=(2,))
     project.minrl("export", "week", "../week.zip")
     assert "1 to run" in project.submit("--dry-run", "--runs-dir", "../new", "--reuse", "../week.zip")
     assert "token_mask changed from high-entropy to low-entropy" in project.submit()

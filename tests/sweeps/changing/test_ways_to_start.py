@@ -1,0 +1,44 @@
+"""What the random histories do not reach holds for every way to start, too."""
+
+import shutil
+
+import pytest
+
+from minrl.config.setting_warnings import NO_PENALTY
+from minrl.records.submissions import read_submissions
+from tests.sweeps.changing.cheap_trainer import Study
+from tests.sweeps.changing.ways_to_start import WAYS_TO_START, by_sweep, by_worker, train
+
+SETTINGS = ["task.params.train_problems=64", "task.params.heldout_problems=32", "evaluation.final_k=null"]
+
+
+@pytest.fixture
+def study(tmp_path, monkeypatch):
+    (tmp_path / "project").mkdir()
+    study = Study(tmp_path / "project", monkeypatch)
+    study.take_step = lambda config, path, step: 1
+    return study
+
+
+@pytest.mark.parametrize("reward", ["zero_one", "pm1"])
+def test_each_way_warns_of_the_same_settings(study, reward):
+    settings = [*SETTINGS, "trainer.steps=1", "algorithm=reinforce_rej", f"algorithm.reward={reward}"]
+    (study.folder / "week.yaml").write_text(f"name: week\nseeds: [0]\nvariants: {{a: {settings}}}\n")
+    printed = {"dry run": by_sweep(study, "--dry-run"), "train": train(study, *settings)[1]}
+    for way in WAYS_TO_START:
+        printed[way.__name__] = way(study)
+        shutil.rmtree(study.sweep_dir)
+    counts = {name: text.count(NO_PENALTY) for name, text in printed.items()}
+    assert counts == dict.fromkeys(printed, int(reward == "zero_one"))
+
+
+def test_a_late_worker_records_a_submission_only_if_it_changes_the_study(study):
+    study.submit()
+    study.settings["engine.micro_batch_tokens"] = 64
+    study.save()
+    assert by_worker(study).endswith("nothing is left to train\n")
+    assert len(read_submissions(study.sweep_dir)) == 1
+    with (study.folder / "week.yaml").open("a") as file:
+        file.write("tags: {team: blue}\n")
+    by_worker(study)
+    assert read_submissions(study.sweep_dir)[0].plan["tags"] == {"team": "blue"}
