@@ -18,6 +18,7 @@ from minrl.core.private_hash import read_mask_key
 from minrl.records.copy_rules import choose_copy_modes
 from minrl.records.looks import list_earlier_looks
 from minrl.records.plan import EMPTY_PLAN, PLAN_FILE, Plan, get_sweep_id, list_submission_files, read_plan, write_plan
+from minrl.records.planned_results import PlannedResults
 from minrl.records.repository import read_repository_state
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.records.source import get_user_name
@@ -87,9 +88,9 @@ def record_submission(
         record = _keep_queued_trials(record, sweep.history.submissions[:1])
     if turn.prepares_folders:
         prepare_trial_folders(sweep, console)
-    if last is not None and turn.joins and sweep.is_finished and _has_same_plan(record, last, _ONLY_FOR_JOBS):
+    if last is not None and turn.joins and sweep.is_finished and _has_same_study(record.plan, last.plan):
         record = last
-    elif last is not None and turn.joins and _has_same_plan(record, last):
+    elif last is not None and turn.joins and _has_same_plan(record.plan, last.plan):
         record = replace(record, plan=last.plan)
     else:
         publish_submission(shared, record, sweep.trials)
@@ -99,10 +100,22 @@ def record_submission(
     return sweep, record
 
 
-def _has_same_plan(record: SubmissionRecord, last: SubmissionRecord, ignored: Sequence[str] = ()) -> bool:
+def _has_same_plan(plan: Plan, last: Plan, ignored: Sequence[str] = ()) -> bool:
     blank = dict.fromkeys(("submitted_at", "submission", *ignored))
-    first, second = (json.loads(json.dumps({**each.plan, **blank})) for each in (record, last))
+    first, second = (json.loads(json.dumps({**each, **blank})) for each in (plan, last))
     return bool(first == second)
+
+
+def _has_same_study(plan: Plan, last: Plan) -> bool:
+    """Whether the plans of a finished sweep show the same results, also if another release has written the last."""
+
+    def list_results(each: Plan) -> list[tuple[str, int | None, Mapping[str, str]]]:
+        return [
+            (entry["directory"], entry.get("steps"), PlannedResults.from_entry(entry, each).keys)
+            for entry in each["trials"]
+        ]
+
+    return list_results(plan) == list_results(last) and _has_same_plan(plan, last, ("trials", *_ONLY_FOR_JOBS))
 
 
 def _keep_queued_trials(record: SubmissionRecord, earlier: Sequence[SubmissionRecord]) -> SubmissionRecord:

@@ -15,6 +15,9 @@ from dataclasses import replace
 import pytest
 
 from minrl import open_study
+from minrl.records.directory import MetricLine
+from minrl.records.reevaluation import choose_result_folder, write_final_metrics
+from minrl.trainer.evaluation.size import EvaluationSize
 from minrl.trainer.recording.used_files import UsedFiles
 from tests.sweeps.changing.histories import DATA_FILES, HELPER, VALUES, EditedProject, User, compute_score
 
@@ -69,6 +72,24 @@ def check_result(project):
     return not stale
 
 
+def check_reevaluation(project, monkeypatch):
+    """`minrl reevaluate` takes exactly the trials of the last submission, and has its warnings."""
+
+    def evaluate(record, named, *_):
+        evaluated.append(record.path)
+        size = EvaluationSize(2, request=named.describe_request())
+        write_final_metrics(choose_result_folder(record, named.name, named.key), MetricLine(2, 0, {}), size.to_dict())
+
+    monkeypatch.setattr("minrl.trainer.trial.named_evaluations.evaluate_trial", evaluate)
+    folders, evaluated, num_steps = [row.path for row in project.rows()], [], len(project.steps_taken)
+    for folder in folders:
+        (folder / "policy").mkdir(exist_ok=True)
+    announced, printed = project.submit("--dry-run"), project.minrl("reevaluate", "week", "--k", "2", "--offline")
+    assert (sorted(evaluated), len(project.steps_taken)) == (sorted(folders), num_steps)
+    first, second = ([line for line in list_findings(text) if line[0] != " "] for text in (announced, printed))
+    assert first == second
+
+
 class Trainings:
     """Finds trials that were trained although the sweep had finished the same before."""
 
@@ -118,6 +139,8 @@ def play(folder, monkeypatch, has_custom_trainer, seed, edits=None, **start):
 @pytest.mark.parametrize("seed", range(int(os.environ.get("MINRL_TEST_SEQUENCES", "3"))))
 def test_the_result_depends_on_the_file_and_not_on_its_history(tmp_path, monkeypatch, has_custom_trainer, seed):
     project = play(tmp_path, monkeypatch, has_custom_trainer, seed)
+    if not has_custom_trainer:
+        check_reevaluation(project, monkeypatch)
     if seed == 0:  # the expected scores are indeed those of a fresh sweep
         project.submit("--runs-dir", "fresh")
         expected = {trial: compute_score(used) for trial, used in project.state.list_used().items()}
@@ -138,7 +161,7 @@ def test_train_gives_the_trial_that_a_fresh_sweep_would_have(tmp_path, monkeypat
     project = EditedProject(tmp_path, monkeypatch, False, generator.choice)
     user, folders = User(project, generator), {}
     for _ in range(3 * NUM_ROUNDS):
-        (label, trial_seed), used = next(iter(project.state.list_used().items()))
+        (label, trial_seed, _), used = next(iter(project.state.list_used().items()))
         folder = project.train(label, trial_seed)
         assert json.loads((folder / "used.json").read_text()) == used
         trained = folder, (folder / "used.json").stat().st_mtime_ns

@@ -32,10 +32,9 @@ def test_each_way_warns_of_the_same_settings(study, reward):
     assert counts == dict.fromkeys(printed, int(reward == "zero_one"))
 
 
-def test_a_late_worker_records_a_submission_only_if_it_changes_the_study(study):
+def test_a_late_worker_records_a_submission_only_if_it_changes_the_study(study, monkeypatch):
     study.submit()
-    study.settings["engine.micro_batch_tokens"] = 64
-    study.save()
+    monkeypatch.setattr("minrl.sweeps.running.plan_report.describe_setup", lambda trials: "as a later release says")
     assert by_worker(study).endswith("nothing is left to train\n")
     assert len(read_submissions(study.sweep_dir)) == 1
     with (study.folder / "week.yaml").open("a") as file:
