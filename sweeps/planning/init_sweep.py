@@ -20,7 +20,7 @@ from minrl.sweeps.file.writing import format_commented_sweep, write_new_sweep_fi
 from minrl.sweeps.grid.sweep_grid import SPECS_DIR
 from minrl.sweeps.planning.estimate.needs import print_warning
 from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, forecast_sweep_totals
-from minrl.sweeps.planning.main_settings import describe_main_settings
+from minrl.sweeps.planning.main_settings import describe_main_settings, suggest_search
 from minrl.sweeps.planning.seed_budget import fit_seeds_to_budget
 from minrl.sweeps.planning.trials import PlannedTrial, estimate_needs, expand_to_trials
 from minrl.trainer.custom_code.loading import forget_code_folder
@@ -65,6 +65,7 @@ def init_sweep_file(
     except ConfigError as error:
         raise ConfigError(str(error).replace(spec.source, f"{name} at scale {spec.scale}")) from error
     text = format_commented_sweep(original, spec, notes, describe_main_settings(spec, trials))
+    text += suggest_search(spec, trials)
     written_files = write_new_sweep_file(file, text, original)
     counts = (
         f"{pluralize(len(spec.variants), 'variant')}, {pluralize(len(spec.seeds), 'seed')}, "

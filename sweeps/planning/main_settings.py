@@ -25,6 +25,23 @@ MAIN_SETTINGS = {
 }
 
 
+def suggest_search(spec: SweepSpec, trials: Sequence[PlannedTrial]) -> str:
+    """Lines for the end of the file, if its variants share a learning rate that they could search."""
+    key = "optim.lr_scale"
+    has_rate = key in spec.trainer.list_settings(trials[0].config)
+    if (
+        not has_rate
+        or len(spec.variants) < 2
+        or spec.search
+        or not _list_varied_keys(spec).isdisjoint({key, "optim.lr"})
+    ):
+        return ""
+    return (
+        "\n# A shared learning rate can favour one variant. To give each its best one, remove the # of the next line.\n"
+        f"# search: {{{key}: [0.333, 1, 3]}}\n"
+    )
+
+
 def describe_main_settings(spec: SweepSpec, trials: Sequence[PlannedTrial]) -> list[str]:
     """The comments for the end of `overrides`, without their ``#``."""
     if "trainer.steps" not in spec.trainer.list_settings(trials[0].config):

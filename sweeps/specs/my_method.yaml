@@ -7,5 +7,3 @@ variants:
   grpo: [algorithm=grpo]
   mine: [algorithm=grpo, algorithm.step=my_method:train]
 seeds: [0, 1, 2, 3, 4]
-# For a fair learning rate, remove the # below. Values that lose get no more seeds.
-# search: {optim.lr_scale: [0.333, 1, 3]}

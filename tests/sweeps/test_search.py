@@ -199,6 +199,13 @@ def test_mistakes_in_the_file(study, content, message):
     assert message in study.sweep(code=2)
 
 
+def test_a_template_suggests_a_search_that_works(study, tmp_path):
+    study.minrl("init", "my_method")
+    file = tmp_path / "my_method.yaml"
+    file.write_text(file.read_text().replace("# search:", "search:"))
+    assert "18 to 70 to run" in study.minrl("sweep", "my_method.yaml", "--dry-run")
+
+
 @pytest.mark.long
 @pytest.mark.usefixtures("store_of_runs")
 def test_mlflow_alone_gives_the_same_runs(study):
