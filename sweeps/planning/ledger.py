@@ -289,12 +289,15 @@ def list_trial_ends(rows: Iterable[TrialRow]) -> dict[str, TrialEnd]:
     ends = {}
     for row in rows:
         if row.has_result or row.state is TrialState.failed:
-            state = TrialState.done if row.pending_evaluations and row.has_result else row.state
+            state: str = row.state
+            if row.pending_evaluations and row.has_result:  # the row has the state of the job that evaluates it
+                status = read_status_despite_loss(TrialRecord(row.path))
+                state = TrialState.done if status is None else status.state
             scores = hash_json(
                 {key: value for key, value in row.metrics.items() if key.startswith(keys.AFTER_TRAINING)}
             )
             version = None if row.is_damaged else f"{row.step} {row.updated_at} {scores}"
-            ends[row.trial_id] = TrialEnd(state, row.path, version)
+            ends[row.trial_id] = TrialEnd(state, row.path, version, row.pending_evaluations)
     return ends
 
 

@@ -3,11 +3,15 @@
 Each variant has its own race. The state follows only from the trials that have ended, so all runners agree on it.
 """
 
+import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from minrl.core.file_hashes import hash_json
+from minrl.core.keys import EVALUATIONS
 from minrl.records.plan import DroppedValue, Plan
+from minrl.records.planned_results import read_planned_results
 from minrl.records.search import SearchRecord, SearchResult, read_search_record
 from minrl.sweeps.planning.search_terms import DONE, TrialEnd, Urgency
 
@@ -37,6 +41,8 @@ def follow_search(
         return None
     from minrl.sweeps.planning.variant_race import race_variants  # only here, because it needs NumPy
 
+    evaluation = re.split("[/:]", (plan["search"]["by"] or "").removeprefix(f"{EVALUATIONS}/"))[0]
+    ends = {trial_id: end for trial_id, end in ends.items() if evaluation not in end.pending_evaluations}
     results = {**_read_results(plan, sweep_dir, ends), **(known or {})}
     settings = plan["search"]["settings"]
     unsearched = [entry["trial_id"] for entry in plan["trials"] if entry["axes"].keys().isdisjoint(settings)]
@@ -61,9 +67,10 @@ def _read_results(plan: Plan, sweep_dir: Path, ends: Mapping[str, TrialEnd]) -> 
     results = {}
     for trial_id, end in ends.items():
         recorded = None if record is None else record["results"].get(trial_id)
-        version = f"{end.version} {metric}"
         if end.state != DONE:
             continue
+        # A folder is read by the plan that is written, which may not be `plan` yet.
+        version = hash_json([end.version, metric, repr(read_planned_results(end.folder))])
         if recorded is not None and (end.version is None or recorded["version"] == version):
             results[trial_id] = recorded
         elif end.version is not None:

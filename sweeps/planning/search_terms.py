@@ -11,11 +11,13 @@ class TrialEnd(NamedTuple):
     """How a trial has ended: done, diverged, stopped or failed.
 
     version: changes if the trial ends again, as after more steps. None if its folder cannot show that.
+    pending_evaluations: the named ones that it still lacks.
     """
 
     state: str
     folder: Path
     version: str | None
+    pending_evaluations: tuple[str, ...] = ()
 
 
 class Urgency(IntEnum):

@@ -13,6 +13,8 @@ from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.records.directory import LifecycleState, TrialRecord
 from minrl.sweeps.planning.ledger import read_ledger
+from minrl.sweeps.planning.search import follow_search
+from minrl.sweeps.planning.search_terms import TrialEnd
 from minrl.sweeps.running.workers.dead_trials import record_trial_failure
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import has_work_for_jobs
@@ -197,6 +199,17 @@ def test_added_values_end_at_the_limit_and_before_an_invalid_one(study):
 def test_mistakes_in_the_file(study, content, message):
     study.content |= content
     assert message in study.sweep(code=2)
+
+
+def test_a_trial_takes_part_once_it_has_the_evaluation_that_decides(tmp_path):
+    def entry(rate):
+        return {"variant": "a", "seed": 0, "axes": {LR: rate}, "trial_id": str(rate)}
+
+    search = {"settings": [LR], "by": "warm:pass@k", "max_added": 0}
+    plan = {"axes": {LR: [1, 2]}, "seeds": [0], "trials": [entry(1), entry(2)], "search": search}
+    for pending, num_dropped in (("warm", 0), ("other", 1)):
+        ends = {"2": TrialEnd("stopped", tmp_path, "", (pending,))}
+        assert len(follow_search(plan, tmp_path, ends).record["outcome"]["dropped"]) == num_dropped
 
 
 def test_a_template_suggests_a_search_that_works(study, tmp_path):
