@@ -8,6 +8,7 @@ from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.axis_rules import is_learning_rate
+from minrl.analysis.runs.searches import list_searched_axes
 from minrl.core.values import format_axis_values, format_scalar, join_truncated
 from minrl.records.plan import EMPTY_PLAN
 
@@ -84,12 +85,13 @@ def advise_wider_axes(best: BestValues, runs: Runs) -> str | None:
     A shared axis grows for all of its variants, so that each keeps equally many values.
     """
     planned, has_file = (runs.plan or EMPTY_PLAN).get("axes", {}), runs.plan is not None and "axes" in runs.plan
-    lines = []
+    lines, searched = [], list_searched_axes(runs)
     for axis in best.axes:
         by_place: dict[str, list[str]] = {}
+        key = "search" if axis in searched else "axes"
         for variant in _list_variants_at_edge(best, axis):
             is_own = isinstance(planned.get(variant), dict) and axis in planned[variant]
-            by_place.setdefault(f"axes.{variant}" if is_own else "axes", []).append(variant)
+            by_place.setdefault(f"{key}.{variant}" if is_own else key, []).append(variant)
         for place, variants in by_place.items():
             choices = [best.by_variant[variant] for variant in variants]
             tried = sorted({value for choice in choices for value in choice.ever_tried[axis]})
@@ -100,4 +102,5 @@ def advise_wider_axes(best: BestValues, runs: Runs) -> str | None:
     if not lines:
         return None
     introduction = "extend the axis and run the sweep again: " if has_file else ""
-    return f"{introduction}{'; '.join(lines)}."
+    alternative = " Or move it to the key search, which adds such values itself." if has_file and not searched else ""
+    return f"{introduction}{'; '.join(lines)}.{alternative}"

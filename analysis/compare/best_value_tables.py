@@ -15,9 +15,12 @@ from minrl.analysis.compare.percentage_points import (
 )
 from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
 from minrl.analysis.compare.result_table import describe_difference
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.axis_rules import are_numbers
+from minrl.analysis.runs.searches import list_dropped_values
 from minrl.core.text_table import align_columns
 from minrl.core.values import format_axis_values
+from minrl.records.search import describe_dropped_values
 
 _CHOICE_NOTES = (NoteKind.best_values, NoteKind.removed_values, NoteKind.edge)
 _MAX_COLUMNS = 9  # values. The figure `sensitivity` shows more
@@ -30,6 +33,18 @@ def format_best_values(comparisons: Comparisons, main: EndpointColumn) -> list[s
 
     If the main table is a mean over such an axis, they include the differences at the best values.
     """
+    tables = [*_format_tables(comparisons, main), _format_dropped_values(comparisons.runs)]
+    return [line for table in tables if table for line in ("", *table)][1:]
+
+
+def _format_dropped_values(runs: Runs) -> list[str]:
+    lines = describe_dropped_values(list_dropped_values(runs))
+    if len(lines) > _MAX_ROWS:
+        lines[_MAX_ROWS:] = [f"and {len(lines) - _MAX_ROWS} more, which `minrl status` lists"]
+    return ["Dropped by the search", *lines] if lines else []
+
+
+def _format_tables(comparisons: Comparisons, main: EndpointColumn) -> list[list[str]]:
     at_best = comparisons.at_best_values()
     if at_best.best is None:
         return []
@@ -50,7 +65,7 @@ def format_best_values(comparisons: Comparisons, main: EndpointColumn) -> list[s
                 *([f"To find it, {advice}"] if advice else []),
             ]
         )
-    return [line for table in tables if table for line in ("", *table)][1:]
+    return tables
 
 
 def _format_scores(best: BestValues, difference: PairedDifference) -> list[str]:

@@ -104,7 +104,7 @@ def test_losing_values_get_two_seeds_and_added_seeds_go_to_the_best(study):
     summary = study.sweep()
     assert group_seeds(study.trained) == NEEDED
     assert "raft is better than grpo" in summary
-    for printed in (study.minrl("status", "small"),):
+    for printed in (summary, study.minrl("status", "small"), study.minrl("compare", "small")):
         assert "raft, lr_scale=16 after 2 seeds" in printed
         assert "points behind lr_scale=8" in printed
     assert "20 trials, 20 done before, 0 to run" in study.sweep()

@@ -26,7 +26,7 @@ class _VerbatimDumper(yaml.SafeDumper):
         if isinstance(data, str) and not isinstance(data, UnquotedScalar):
             return yaml.ScalarNode("tag:yaml.org,2002:str", str(data), style='"')
         text = str(data if isinstance(data, str) else format_scalar(data)) or "null"
-        return yaml.ScalarNode(self.resolve(yaml.ScalarNode, text, (True, False)), text)  # type: ignore[no-untyped-call]
+        return yaml.ScalarNode(self.resolve(yaml.ScalarNode, text, (True, False)), text)
 
     def represent_dict(self, data: Any) -> yaml.MappingNode:
         node = super().represent_dict(data)
