@@ -102,5 +102,5 @@ def advise_wider_axes(best: BestValues, runs: Runs) -> str | None:
     if not lines:
         return None
     introduction = "extend the axis and run the sweep again: " if has_file else ""
-    alternative = " Or move it to the key search, which adds such values itself." if has_file and not searched else ""
-    return f"{introduction}{'; '.join(lines)}.{alternative}"
+    alternative = "use the key search instead of axes, or " if has_file and not searched else ""
+    return f"{alternative}{introduction}{'; '.join(lines)}."

@@ -17,7 +17,7 @@ from minrl.sweeps.storage.trial_reuse import copy_from_origin, copy_reusable_tri
 
 
 def prepare_trial_folders(sweep: PlannedSweep, console: Console) -> None:
-    """Copies the trials that are finished under another name or elsewhere, also if a search may not need them."""
+    """Copies the trials that are finished under another name or elsewhere, if a search may still need them."""
     earlier_rows = sweep.read_rows()
     repair_finished_trials(sweep.trials, earlier_rows, console)
     for trial, row in zip(sweep.trials, earlier_rows, strict=True):
@@ -25,7 +25,8 @@ def prepare_trial_folders(sweep: PlannedSweep, console: Console) -> None:
             copy_from_origin(trial, SharedFolder(sweep.sweep_dir))
     pairs = zip(sweep.trials, sweep.read_rows(), strict=True)
     due = [(trial, row) for trial, row in pairs if sweep.is_due(row) and row.state is not TrialState.running]
-    to_run, rows = [trial for trial, _ in due], [row for _, row in due if sweep.has_to_run(row)]
+    _, to_run = sweep.bound_search([trial for trial, _ in due])
+    rows = [row for _, row in due if sweep.has_to_run(row)]
     with warn_on_error("the list of resumed trials"):
         for line in describe_resumed_trials(rows):
             console.print(line, soft_wrap=True)
