@@ -16,7 +16,7 @@ from minrl.core.values import join_truncated
 MIN_GAP = 0.02  # between the shares of two variants
 MIN_GAP_TO_BASE = 0.1  # training nearly always improves the format a little
 MIN_EXPLAINED = 0.5  # the part of a difference in accuracy that the gap must reach
-MOSTLY = 0.5  # if all models have this share, it explains their low results
+MOSTLY = 0.5  # from this share on, it explains a model's low result
 _MAX_NAMED = 5
 _CAUSES = {keys.CUT_OFF: "were cut off", keys.UNPARSABLE: "had no readable answer"}
 
@@ -56,16 +56,14 @@ def _read_means(comparisons: Comparisons, endpoint: str, variants: list[str], re
 def _select_concerned(
     shares: Mapping[str, float], scores: Mapping[str, float], reference: str, is_accuracy: bool
 ) -> list[str]:
-    """The models whose shares explain a difference from `reference`, after that one. All, if they are all high."""
+    """The models whose shares are high, or explain a difference from `reference`, after that one."""
     if reference not in shares or reference not in scores:
         return []
-    if min(shares.values()) >= MOSTLY:
-        return list(shares)
 
     def explains(model: str) -> bool:
         gap, loss = shares[model] - shares[reference], scores[reference] - scores[model]
         min_gap = MIN_GAP if is_accuracy and model != BASE_MODEL else MIN_GAP_TO_BASE
         return gap * loss > 0 and abs(gap) >= max(min_gap, MIN_EXPLAINED * abs(loss) if is_accuracy else 0)
 
-    others = [model for model in shares if model in scores and explains(model)]
-    return [reference, *others] if others else []
+    concerned = [model for model in shares if shares[model] >= MOSTLY or (model in scores and explains(model))]
+    return list(dict.fromkeys([reference, *concerned])) if concerned else []

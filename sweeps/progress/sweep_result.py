@@ -122,6 +122,7 @@ def _list_base_rows(columns: Sequence[ResultColumn]) -> list[list[str]]:
 
 def build_sweep_summary_table(rows: Sequence[TrialRow], result: Brief | None) -> Group:
     """`build_means_table` for the terminal, with notes on the evaluations that the means come from."""
+    caveats = result.caveats if result is not None and result.against is None else ()  # else the finding has them
     result = describe_grid_cells(rows, result)
     table = build_means_table(rows, result)
     main = result.columns[:1]
@@ -130,4 +131,4 @@ def build_sweep_summary_table(rows: Sequence[TrialRow], result: Brief | None) ->
         notes.append(MEAN_SCORE_NOTE)
     notes += [note for note in list_score_notes(measure_variant_scores(rows)) if note not in table.head]
     headings = [format_two_line_heading(str(heading)) for heading in table.head]
-    return Group(replace(table, head=headings), *(Text(note, "dim") for note in notes))
+    return Group(replace(table, head=headings), *(Text(note, "dim") for note in (*notes, *caveats)))
