@@ -550,3 +550,11 @@ class Comparisons:
 
 def list_side_variants(side: Side) -> tuple[str, ...]:
     return (side,) if isinstance(side, str) else tuple(dict.fromkeys(side))
+
+
+def select_best_runs(runs: Runs) -> Runs:
+    """The runs of each variant at its best values, as `minrl compare` chooses them. All, without such axes."""
+    if not list_best_axes(runs):
+        return runs
+    comparisons = Comparisons([runs], checks=False)
+    return runs if comparisons.best is None else comparisons.runs

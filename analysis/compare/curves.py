@@ -14,6 +14,7 @@ import numpy.typing as npt
 import pandas as pd
 from scipy.special import stdtrit
 
+from minrl.analysis.compare.comparisons import select_best_runs
 from minrl.analysis.compare.selection import RunSelection, select_compared_runs
 from minrl.analysis.measures.curves import CURVE_COLUMNS, iter_curves_by_group
 from minrl.analysis.measures.outcomes import list_base_seed_per_run
@@ -32,7 +33,7 @@ def pair_runs_with_baseline(runs: Runs, reference: str, unpaired: bool = False) 
     """One row per pair, with columns `PAIR_COLUMNS`: a run of another variant, and the run of the variant `reference`.
 
     If a grid cell is compared without pairs, each of its runs has a row, with a tuple of all runs of `reference`.
-    Runs without any logged value are left out.
+    Runs without any logged value are left out. Along an axis with best values, each variant has only its best.
     """
     pairs = runs.cached(
         (pair_runs_with_baseline, reference, unpaired), lambda: _build_pair_table(runs, reference, unpaired)
@@ -42,11 +43,13 @@ def pair_runs_with_baseline(runs: Runs, reference: str, unpaired: bool = False) 
 
 def _build_pair_table(runs: Runs, reference: str, unpaired: bool) -> pd.DataFrame:
     logged = set(runs.metrics["run_id"].unique())
+    cells = dict(zip(runs.read_column("run_id"), runs.read_column("point"), strict=True))
+    runs = select_best_runs(runs)
     rows = []
     for variant in (name for name in dict.fromkeys(runs.runs["variant"]) if name != reference):
         # Curves are also drawn while they grow, so every run with a value counts as ended.
         logged_runs = [
-            run._replace(has_ended=True)
+            run._replace(has_ended=True, point=cells[run.run_id])
             for run in select_compared_runs(runs, [variant], [reference]).placed_runs
             if run.run_id in logged
         ]

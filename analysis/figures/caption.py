@@ -1,12 +1,14 @@
 """Writes captions: the sweep, its model and task, seeds, commit, meaning of the band, and unfinished trials."""
 
+from minrl.analysis.compare.best_value_notes import format_best_cell, name_axes
 from minrl.analysis.figures.style import assign_series_styles
 from minrl.analysis.measures.curves import BAND_LABEL, BAND_LABEL_OVER_BASES
 from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.statuses import describe_incomplete_cells
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.frames import format_setting_value
+from minrl.analysis.runs.axis_rules import BEST
+from minrl.analysis.runs.frames import format_setting_value, list_used_axis_values
 from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges, has_base_model_per_seed, list_base_seeds
 from minrl.analysis.runs.setups import describe_run_setup
 from minrl.core.guessed_verdicts import GUESSED_NOTE, has_guessed_verdicts
@@ -33,7 +35,7 @@ def build_caption(runs: Runs, *notes: str, band: bool = True, paired: bool = Fal
         sweep += f" ({', '.join(settings)})"
     if model_and_task := describe_run_setup(runs):
         sweep += f": {model_and_task}"
-    sentences = [sweep, _describe_seeds(runs, band, paired), *notes]
+    sentences = [sweep, _describe_seeds(runs, band, paired), describe_best_values(runs), *notes]
     shows_guessed_accuracy = has_guessed_verdicts(runs.all_keys) and choose_runs_measure(runs).is_share
     if shows_guessed_accuracy and not any(GUESSED_NOTE in note for note in notes if note):
         sentences.append(GUESSED_NOTE.capitalize())
@@ -41,6 +43,14 @@ def build_caption(runs: Runs, *notes: str, band: bool = True, paired: bool = Fal
         sentences += _describe_incomplete_runs(runs)
     sentences.append(_describe_commits(runs))
     return ". ".join(filter(None, sentences)) + "."
+
+
+def describe_best_values(runs: Runs) -> str:
+    """For the result of `select_best_runs`: the value of each variant. Empty for other runs."""
+    axes = [axis for axis, rule in runs.axis_rules.items() if rule == BEST and axis not in runs.axes]
+    cells = dict(zip(runs.read_column("variant"), list_used_axis_values(runs.runs, axes), strict=True))
+    values = [f"{format_best_cell(values)} for {variant}" for variant, values in cells.items() if values]
+    return f"At the best {name_axes(axes)}: {', '.join(values)}" if values else ""
 
 
 def _format_sweep_names(runs: Runs) -> str:

@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
+from minrl.analysis.compare.comparisons import select_best_runs
 from minrl.analysis.compare.curves import (
     PAIR_CURVE_COLUMNS,
     average_difference_curves,
@@ -28,7 +29,7 @@ from minrl.analysis.figures.canvas import (
     make_subplot_grid,
     set_axis_defaults,
 )
-from minrl.analysis.figures.caption import build_caption
+from minrl.analysis.figures.caption import build_caption, describe_best_values
 from minrl.analysis.figures.findings import describe_baseline_differences, get_legend_names
 from minrl.analysis.figures.grid import SubplotGrid
 from minrl.analysis.figures.panels import (
@@ -241,11 +242,14 @@ def _build_caption_notes(
         notes.append(
             "Between evaluations, curves and bands are interpolated, so they can show a difference that is none"
         )
-    names = get_legend_names(runs)
+    names, best = get_legend_names(runs), select_best_runs(runs)
+    if best is not runs:
+        notes.append(f"{describe_best_values(best)}. The curves include the luck in this choice")
+    cells = runs.runs.loc[runs.runs["run_id"].isin(best.runs["run_id"]), "point"].tolist()
     without_baseline = [
         names[series]
         for series in runs.selected_cells
-        if series not in pair_counts and parse_variant_name(series) != against
+        if series in cells and series not in pair_counts and parse_variant_name(series) != against
     ]
     if without_baseline:
         notes.append(

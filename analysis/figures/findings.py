@@ -60,7 +60,7 @@ def describe_baseline_differences(
     """
     if has_tuning_runs(runs):
         return ""
-    comparisons = Comparisons([runs], checks=False, unpaired=unpaired)
+    comparisons = Comparisons([runs.at_all_values or runs], checks=False, unpaired=unpaired)
     return describe_main_finding(comparisons, baseline, shown, with_differences=True)
 
 

@@ -1,9 +1,10 @@
 """Checks whether runs have what a figure needs, and explains what is missing."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 
+from minrl.analysis.compare.comparisons import select_best_runs
 from minrl.analysis.figures.canvas import Drawing
 from minrl.analysis.figures.style import normalize_variant_name
 from minrl.analysis.measures.benchmarks import with_benchmark_mean
@@ -13,7 +14,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.methods import MethodMatches, find_methods
 from minrl.analysis.runs.pool import pool_sweeps
-from minrl.analysis.runs.slices import select_fullest_axis_values
+from minrl.analysis.runs.slices import select_by_settings, select_fullest_axis_values
 
 NO_VERDICTS_REASON = 'it counts correct responses, and no rule defines "correct" (task.correct_from)'
 
@@ -25,7 +26,7 @@ class FigureRequirements:
     metrics: shell patterns, each of which must match a logged metric.
     variants: presets, of which at least `least` must be present.
     axes: whether a sweep with axes, and thus several curves per variant, can be drawn. If not, the runs are restricted
-    to the axis values with most of `variants`, if there is one such combination.
+    to each variant's best values, and on other axes to the values with most of `variants`, if only one set has them.
     verdicts: it is about correct responses, so runs without a rule for "correct" cannot be drawn.
     """
 
@@ -51,11 +52,15 @@ class FigureRequirements:
         return None
 
     def restrict_axis_values(self, runs: Runs) -> Runs:
-        return (
-            runs
-            if self.axes or not runs.axes
-            else select_fullest_axis_values(runs, list(find_preset_labels(runs, self.variants).values()))
-        )
+        if self.axes or not runs.axes:
+            return runs
+        kept = best = select_best_runs(runs)
+        if best.axes:
+            kept = select_fullest_axis_values(best, list(find_preset_labels(best, self.variants).values()))
+        if best is runs:
+            return kept
+        held = {name: value for name, value in kept.held.items() if name in runs.axes}
+        return replace(kept, at_all_values=select_by_settings(runs, held))
 
 
 @dataclass(frozen=True)

@@ -84,6 +84,7 @@ class Runs:
     source: where the runs were read from, for messages.
     held: the values of axes to which the runs were restricted (`slices.select_by_settings`).
     axis_rules: whether comparisons take the best value of an axis or its mean, if not by default (`axis_rules`).
+    at_all_values: in a figure that shows only best values, the runs among which these were chosen.
     labelled_axes: the axes whose values have become a part of the variants' names (`label_by_axes`).
     pooled_looks: the planned looks of several sweeps, which have no common plan. Use `looks` instead.
     known_missing: replaces the plan's missing trials after runs were pooled or selected. Use `missing` instead.
@@ -123,6 +124,7 @@ class Runs:
     base_origins: Mapping[int, int] = field(default_factory=dict, repr=False)
     labelled_axes: tuple[str, ...] = ()
     axis_rules: Mapping[str, str] = field(default_factory=dict)
+    at_all_values: Runs | None = field(default=None, repr=False)
     earlier_end: int | None = None
     until: int | None = None
     origins: Mapping[str, Origin] = field(default_factory=dict, repr=False)

@@ -1,6 +1,7 @@
 """Prints the result of `minrl compare`. The details and the figure are imported only if they are asked for."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -75,9 +76,12 @@ def write_difference_figure(comparisons: Comparisons, against: str, folder: Path
     from minrl.analysis.figures.differences import difference_skip_reason, draw_difference_curves
     from minrl.analysis.figures.files import NO_BROWSER_MESSAGE, find_browser, write_drawings
 
-    if difference_skip_reason(comparisons.runs, against) is not None:
+    runs = comparisons.runs
+    if comparisons.best is not None:  # the figure's heading needs the luck in the choice
+        runs = replace(runs, at_all_values=comparisons.at_all_values().runs)
+    if difference_skip_reason(runs, against) is not None:
         return
-    drawing = draw_difference_curves(comparisons.runs, comparisons.budget, against, comparisons.unpaired)
+    drawing = draw_difference_curves(runs, comparisons.budget, against, comparisons.unpaired)
     with_png = png and find_browser() is not None
     for path in write_drawings([drawing], folder, "", ["png"] if with_png else []):
         typer.echo(path)

@@ -38,7 +38,8 @@ def curves(study: StudyRuns, metric: str, x: str = "step", window: int = 1, agai
         metric: Any logged metric.
         x: The x axis: "step", "generated_tokens", "trained_tokens" or "wall_time".
         window: The number of steps in a centred running mean.
-        against: A variant to subtract, run by run. low and high are then the 95% interval at each x.
+        against: A variant to subtract, run by run. low and high are then the 95% interval at each x. Along a learning
+            rate, each variant has only its best value, as in `compare`.
 
     Returns:
         One row per curve and x value, with these columns.

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from scipy.stats import t
 
 from minrl import open_study
 from minrl.analysis.runs.explanation import FILE, FOLDER, read_explanation
@@ -57,7 +58,17 @@ COMPARISONS = {  # the file in expected/, and the arguments of `minrl compare`
 
 def numbers(output: dict) -> dict:
     keys = ("difference", "interval", "n_of", "n_against")
-    return {(each["of"], each["metric"]): [each[key] for key in keys] for each in output["comparisons"]}
+    return {(each["of"], each["metric"]): [each[key] for key in keys] for each in map(add_luck, output["comparisons"])}
+
+
+def add_luck(comparison: dict) -> dict:
+    """The numbers as they were measured. Up to 0.9, the luck in the choice of best values changed only p."""
+    if not (luck := comparison.get("luck")):
+        return comparison
+    low, high = comparison["interval"]
+    half_width = (((high - low) / 2) ** 2 - (t.ppf(0.975, comparison["n_of"] - 1) * luck) ** 2) ** 0.5
+    measured = comparison["difference"] + luck
+    return comparison | {"difference": measured, "interval": [measured - half_width, measured + half_width]}
 
 
 @pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX, SEVEN, NINE], indirect=True)

@@ -1,7 +1,9 @@
 """Variants are compared at their best values, with a test that allows for the choice."""
 
 import json
+import re
 from dataclasses import replace
+from pathlib import Path
 
 import numpy as np
 import pandas as pd
@@ -28,11 +30,14 @@ from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.curves import average_difference_curves, pair_runs_with_baseline, subtract_paired_curves
 from minrl.analysis.compare.notes import NoteKind
 from minrl.analysis.compare.request import ComparisonRequest, Direction, HypothesisKind
+from minrl.analysis.figures import draw_all_figures
 from minrl.analysis.figures.sensitivity import draw_setting_sensitivity
+from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.axis_rules import is_learning_rate
 from minrl.analysis.runs.frames import build_metric_table, build_run_table
 from minrl.analysis.runs.pool import pool_sweeps
+from minrl.analysis.runs.source import open_source
 from minrl.analysis.runs.stores import StoredRun
 from minrl.analysis.runs.stores.history import MetricHistory
 from minrl.analysis.runs.tuning import describe_tuned_settings, list_tuned_settings
@@ -263,11 +268,22 @@ def test_imported_rates_are_compared_at_their_best_in_the_paper_too():
     difference = study.compare("scaled", "grpo")
     assert difference.low < 0 < difference.high
     assert [note.kind for note in difference.notes] == [NoteKind.best_values]
-    assert study.curves("accuracy", against="grpo")["point"].nunique() == 4  # curves stay at each rate
+    [curve] = study.curves("accuracy", against="grpo").itertuples()
+    assert (curve.point, curve.mean) == ("scaled, lr=1", pytest.approx(difference.effect + difference.luck))
     methods = study.publication("grpo").methods()
     assert "we tuned lr over 0.333, 1, 3 and 9" in methods
     assert "3 for grpo; 1 for scaled" in methods
     assert "No tuning" not in methods
+
+
+@pytest.mark.parametrize("name", ["differences", "paper_figure_1"])
+def test_figures_show_each_variant_at_its_best_value(name):
+    runs = open_source("papers.zip:learning_rate", Path("nowhere"))
+    difference = Comparisons([runs]).difference("raftpp", "grpo", "steady_score")
+    [drawing], _ = draw_all_figures(runs, XAxis.step, "grpo", [name])
+    assert drawing.data["point"].str.startswith("raftpp").groupby(drawing.data["point"]).any().sum() == 1
+    assert "3 for raftpp" in " ".join(re.sub("<br>", " ", str(drawing.figure.to_dict())).split())
+    assert f"{100 * difference.effect:+.1f} ± {100 * difference.half_width:.1f}" in drawing.heading.finding
 
 
 def test_a_variant_that_was_added_after_tune_is_not_called_tuned(planted: Planted):
