@@ -1,10 +1,10 @@
 """Simulates the comparison of two variants at their best values, with a full grid and with a search.
 
-    python -m benchmarks.best_values [--studies 10000]
+    python -m benchmarks.best_values [--studies 5000]
 
 A run's score is its method's curve at its value, plus Gaussian noise with a standard deviation of 1. The curves of
-equal methods have the same highest mean. The race, the choice and the test are minrl's own functions. Noise that all
-runs of a seed share changes none of their results, so the runs have none.
+equal methods have the same highest mean. The race, the choice and the test are minrl's own functions. The runs of a seed
+share no noise. That would cancel, except that it would hide collapses from the race.
 """
 
 import argparse
@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from minrl.analysis.statistics.best_of import compute_choice_means, estimate_luck
-from minrl.analysis.statistics.means import ALPHA, Array, MeanEstimate, estimate_mean
+from minrl.analysis.statistics.means import Array, MeanEstimate, estimate_mean
 from minrl.analysis.statistics.race import run_race
 from minrl.core.text_table import align_columns
 
@@ -25,7 +25,8 @@ DESIGNS = ((3, 3), (5, 5), (7, 7), (7, 3), (3, 1), (5, 1), (7, 1))  # the number
 NUM_FURTHER = 2  # values that a search may add at each end, as by default
 GAIN = 2.0  # of the better method, for the power
 COLLAPSE = 10.0  # what a collapsed run loses
-CHUNK = 500  # studies at a time, to save memory
+NUM_PARTNERS = 10
+CHUNK = 50  # studies at a time, which fit into a processor's cache
 
 
 class Curve(NamedTuple):
@@ -118,18 +119,24 @@ def choose_value(trained: Array, is_dropped: NDArray[np.bool_]) -> Side:
     return Side(best, np.concatenate(luck), np.isfinite(trained).sum() / len(trained))
 
 
-def estimate_lead(of: Side, against: Side, gain: float = 0.0, is_corrected: bool = True) -> MeanEstimate:
-    estimate = estimate_mean(of.scores - against.scores + gain)
-    return estimate.without_luck(of.luck - against.luck) if is_corrected else estimate
+def estimate_lead(of: Side, against: Side, is_corrected: bool = True) -> MeanEstimate:
+    estimate = estimate_mean(of.scores - against.scores)
+    return estimate.without_luck(of.luck, against.luck) if is_corrected else estimate
 
 
 def measure_rates(of: Side, against: Side, *, is_corrected: bool = True) -> Rates:
-    """Each study of `of` meets the next one of `against`, so that both may be the same side."""
-    against = Side(np.roll(against.scores, 1, axis=0), np.roll(against.luck, 1), against.num_trials)
-    equal, better, worse = (estimate_lead(of, against, gain, is_corrected) for gain in (0.0, GAIN, -GAIN))
-    low, high = equal.interval()
-    found = [2 * better.p_value_above() < ALPHA, 2 * worse.p_value_below() < ALPHA]
-    return Rates(float(np.mean((low > 0) | (high < 0))), float(equal.mean.mean()), float(np.mean(found)))
+    """Each study of `of` meets several others of `against`, so both may be the same side.
+
+    A true lead moves the interval and nothing else, and a verdict is an interval without 0.
+    """
+    rates = []
+    for shift in range(1, 1 + NUM_PARTNERS):
+        partners = Side(np.roll(against.scores, shift, axis=0), np.roll(against.luck, shift), against.num_trials)
+        equal = estimate_lead(of, partners, is_corrected)
+        low, high = equal.interval()
+        power = np.mean([low + GAIN > 0, high - GAIN < 0])
+        rates.append([np.mean((low > 0) | (high < 0)), equal.mean.mean(), power])
+    return Rates(*np.mean(rates, axis=0).tolist())
 
 
 class Result(NamedTuple):
@@ -185,7 +192,7 @@ def format_power(results: Sequence[Result]) -> list[str]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--studies", type=int, default=10_000)
+    parser.add_argument("--studies", type=int, default=5000)
     studies, rng = parser.parse_args().studies, np.random.default_rng(0)
     results = [result for seeds in SEEDS for result in simulate_designs(studies, seeds, rng)]
     print("\n".join([*format_errors(results), "", *format_power(results)]))

@@ -9,7 +9,6 @@ from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.rivals import Rivals, Scores
 from minrl.analysis.compare.selection import RunSelection
 from minrl.analysis.compare.unit_differences import UnitDifferences, average_side
-from minrl.analysis.statistics.means import TIE_TOLERANCE
 
 
 def add_choice_effects(
@@ -20,20 +19,19 @@ def add_choice_effects(
     scores: of the compared endpoint. share: as in `ComparisonRequest`.
     """
 
-    def subtract_sides(measure: Callable[[Rivals, Scores], float]) -> float:
+    def measure_sides(measure: Callable[[Rivals, Scores], float]) -> tuple[float, float]:
         of, against = (
             [measure(best.by_variant[name].rivals, scores) if name in best.by_variant else 0.0 for name in side]
             for side in (selection.of, selection.against)
         )
-        difference = average_side(of) - average_side(against, None if share is None else (share, 1 - share))
-        return difference if abs(difference) > TIE_TOLERANCE else 0.0
+        return average_side(of), average_side(against, None if share is None else (share, 1 - share))
 
-    forgone = subtract_sides(Rivals.measure_forgone_gain)
-    cases = [make_shifted_case(values, forgone, Doubt.removed_value)] if forgone else []
+    forgone = measure_sides(Rivals.measure_forgone_gain)
+    cases = [make_shifted_case(values, forgone[0] - forgone[1], Doubt.removed_value)] if any(forgone) else []
     ends = zip(values.share_ends, (0.0, 1.0), strict=False)
     return replace(
         values,
-        luck=subtract_sides(Rivals.estimate_luck),
+        luck=measure_sides(Rivals.estimate_luck),
         alternatives=(*values.alternatives, *cases),
         ratio=values.ratio and add_choice_effects(values.ratio, best, selection, scores._replace(is_log=True), share),
         share_ends=tuple(add_choice_effects(end, best, selection, scores, end_share) for end, end_share in ends),

@@ -390,7 +390,7 @@ def estimate_difference(
         low=test.low,
         high=test.high,
         ratio=ratio,
-        luck=values.luck,
+        luck=values.luck[0] - values.luck[1],
         worst=_find_worst_case_effect(endpoint, estimated),
         repeat_range=repeat_range,
         repeated=repeated,

@@ -105,7 +105,8 @@ class Rivals:
         has_spread = np.isfinite(gains).sum(axis=1) > 1
         if not has_spread.any():
             return 0.0
-        return as_float(estimate_luck(gains[has_spread], self._tabulate_leads(scores)[has_spread]))
+        luck = as_float(estimate_luck(gains[has_spread], self._tabulate_leads(scores)[has_spread]))
+        return luck if abs(luck) > TIE_TOLERANCE else 0.0
 
     def find_better_removed_value(self) -> RemovedValue | None:
         """The best removed value, if it was better than the chosen one in enough units for a test."""

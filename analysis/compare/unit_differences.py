@@ -56,7 +56,7 @@ class UnitDifferences:
     shared_variance: that of an error which all units have in common.
     share_ends: for a share, the same comparison with the shares 0 and 1.
     earlier_looks: the earlier verdicts on the same variants.
-    luck: the part of the mean that is due to the choice of best values. Estimates do not have it.
+    luck: how much the choice of best values has raised the mean of `of`, and that of `against`.
     """
 
     values: Array
@@ -79,7 +79,7 @@ class UnitDifferences:
     shared_variance: float = 0.0
     share_ends: tuple[UnitDifferences, ...] = ()
     earlier_looks: EarlierLooks = field(default_factory=EarlierLooks)
-    luck: float = 0.0
+    luck: tuple[float, float] = (0.0, 0.0)
 
     @property
     def method(self) -> ComparisonMethod:
@@ -138,7 +138,7 @@ class UnitDifferences:
             else:
                 paired = estimate_mean(case.values, case.bases, about or choose_inference_scope(case.bases), looks)
                 measured = paired.with_resolution(self.resolution)
-            return measured.with_shared_variance(self.shared_variance).without_luck(self.luck)
+            return measured.with_shared_variance(self.shared_variance).without_luck(*self.luck)
 
         checks = [
             SensitivityCheck(case.doubt, estimate_case(case), case.above, case.below, case.is_for_sign)

@@ -27,6 +27,7 @@ ALPHA = 0.05
 CONFIDENCE_LEVEL = 1 - ALPHA
 MIN_UNITS = 3  # units for an interval or a verdict; two units can agree by chance and then have almost no spread
 MIN_BASES_FOR_RECIPE = 5  # base models needed for a statement about all models trained the same way
+LUCK_CORRELATION = 0.8  # of the errors in both sides' luck. With 1, runs that collapse cause too many verdicts
 TIE_TOLERANCE = 1e-12  # relative tolerance below which differences count as equal
 
 
@@ -102,15 +103,16 @@ class MeanEstimate:
         """Adds the variance of an error that all units have in common. The degrees of freedom stay, which is safe."""
         return replace(self, se=np.sqrt(self.se**2 + variance), spread=self.sd) if variance else self
 
-    def without_luck(self, luck: float | Array) -> MeanEstimate:
-        """Subtracts the luck in a choice of best values (`best_of`).
+    def without_luck(self, of: float | Array, against: float | Array) -> MeanEstimate:
+        """Subtracts the luck that the two sides of a difference have had in the choice of their values (`best_of`).
 
-        The true luck may as well be none or twice as much, so the luck also counts as an error of the mean.
+        The true luck may as well be none or twice as much, so each side's luck also counts as an error of the mean.
         """
-        if not np.any(luck):
+        if not np.any(of) and not np.any(against):
             return self
-        se = np.hypot(self.se, luck) if self.df else self.se
-        return replace(self, mean=np.asarray(self.mean - luck), se=np.asarray(se), spread=self.sd)
+        variance = of**2 + against**2 - 2 * LUCK_CORRELATION * of * against
+        se = np.sqrt(self.se**2 + variance) if self.df else self.se
+        return replace(self, mean=np.asarray(self.mean - of + against), se=np.asarray(se), spread=self.sd)
 
     @property
     def has_enough_units(self) -> bool:

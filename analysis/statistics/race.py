@@ -6,6 +6,9 @@ trials finish nor a result that it has not asked for changes it, and further see
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
+from math import isfinite
+from statistics import median
 from typing import NamedTuple
 
 import numpy as np
@@ -15,6 +18,7 @@ Array = NDArray[np.float64]  # not that of `means`, because `minrl status` must 
 
 FIRST_SEEDS = 2  # before these, a value is dropped only if it diverges
 MAX_STANDARD_ERRORS = 1.5  # by which a value may trail the best one
+COLLAPSE_STEPS = 5  # a run has collapsed if it falls by this many typical differences between two seeds
 DIVERGED = -np.inf
 
 
@@ -45,6 +49,7 @@ def run_race(gains: Array, listed: Collection[int], neighbours: Sequence[Collect
 
     After each seed, values that trail the best one are dropped. The neighbours of the best one then enter, and catch up
     seed by seed. A value that diverges is dropped at once, unless nothing can replace it (`_replace_diverged`).
+    If a run of the best value collapses, dropped values can return, and they catch up before they are dropped again.
 
     gains: [values, seeds], where more is better. NaN if a trial has not finished, and `DIVERGED` if it has diverged.
         Numbers are in ascending order.
@@ -53,14 +58,23 @@ def run_race(gains: Array, listed: Collection[int], neighbours: Sequence[Collect
     """
     num_seeds = dict.fromkeys(sorted(listed), 0)
     dropped: dict[int, Drop] = {}
+    returned_at: dict[int, int] = {}  # the number of seeds at which a value has last returned
     first_seeds = min(FIRST_SEEDS, gains.shape[1])
     while left := [value for value in num_seeds if value not in dropped]:
         seen = min(num_seeds[value] for value in left)
         behind = [value for value in left if num_seeds[value] == seen]
         is_level = behind == left
+        if is_level and seen > FIRST_SEEDS:
+            trailed = [value for value, drop in dropped.items() if drop.leader is not None]
+            waiting = [value for value in trailed if returned_at.get(value, 0) < seen]
+            if returning := _find_returning(gains[:, :seen], num_seeds, left, waiting):
+                dropped = {value: drop for value, drop in dropped.items() if value not in returning}
+                returned_at |= dict.fromkeys(returning, seen)
+                continue
         if seen >= FIRST_SEEDS:
             trailing = _find_trailing(gains[:, :seen], left, [value for value in num_seeds if num_seeds[value] >= seen])
-            dropped |= {value: drop for value, drop in trailing.items() if value in behind}
+            judged = [value for value in behind if seen >= returned_at.get(value, 0)]
+            dropped |= {value: drop for value, drop in trailing.items() if value in judged}
         ranked = _rank(gains[:, :seen], [value for value in left if value not in dropped])
         if is_level and seen >= first_seeds and _has_clear_leader(gains[ranked, :seen]):
             entering = [value for value in neighbours[ranked[0]] if value not in num_seeds]
@@ -92,6 +106,22 @@ def _replace_diverged(
     if not returning:
         smallest = min(num_seeds)
         num_seeds |= {value: 0 for value in neighbours[smallest] if value < smallest}
+
+
+def _find_returning(
+    gains: Array, num_seeds: Mapping[int, int], left: Sequence[int], dropped: Sequence[int]
+) -> list[int]:
+    """If the last run of the leader has collapsed, the dropped values whose mean is now about as high as the best."""
+    if not dropped:
+        return []
+    *earlier, last = gains[_rank(gains[:, :-1], left)[0]].tolist()
+    rows = (gains[value, : min(count, len(earlier))].tolist() for value, count in num_seeds.items())
+    steps = (abs(second - first) for row in rows for first, second in pairwise(row))
+    typical = median(filter(isfinite, steps))
+    if round(median(earlier) - last - COLLAPSE_STEPS * typical, 9) <= 0:
+        return []
+    best = gains[left].mean(axis=1).max()
+    return [value for value in dropped if gains[value, : num_seeds[value]].mean() > best - typical]
 
 
 def _find_trailing(gains: Array, left: Sequence[int], measured: Sequence[int]) -> dict[int, Drop]:

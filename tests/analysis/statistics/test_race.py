@@ -24,6 +24,16 @@ def test_one_run_that_collapses_drops_no_value():
     assert race([[10, 10, 10], [11, 0, 11], [9.9, 10, 10], [10, 9.9, 10]]).num_seeds[1] == 3
 
 
+def test_close_values_return_if_the_best_one_collapses():
+    result = race([[1, 1.1, 1, 1, 1, 1], [9, 9.1, 9, 9, 9, 9], [10, 10.1, 10, 0, 0, 0]])
+    assert result.num_seeds == {0: 2, 1: 6, 2: 6}
+    assert result.left[0] == 1
+
+
+def test_a_seed_that_is_bad_for_all_values_costs_only_the_trials_that_show_it():
+    assert race([[9, 9.1, 0, 9, 9], [10, 10.1, 1, 10, 10]]).num_seeds == {0: 3, 1: 5}
+
+
 def test_the_race_waits_at_the_first_missing_result():
     result = race([[1, NAN, 1], [9, 9, 9]])
     assert (result.num_seeds, result.left, result.is_finished) == ({0: 2, 1: 2}, (1, 0), False)
@@ -75,4 +85,6 @@ def test_neither_the_order_of_results_nor_added_seeds_change_the_race():
         assert all(result.num_seeds[value] == 6 for value in result.left)
         if np.isfinite(gains).all():
             earlier = race(gains[:, :4], [2, 3, 4])
-            assert all(result.num_seeds[value] == earlier.num_seeds[value] for value in earlier.dropped)
+            assert all(result.num_seeds[value] >= count for value, count in earlier.num_seeds.items())
+            if gains.std() < 1.1 and np.ptp(gains[earlier.left[0]]) < 2:  # without a collapse, no value returns
+                assert all(result.num_seeds[value] == earlier.num_seeds[value] for value in earlier.dropped)
