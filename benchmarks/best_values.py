@@ -3,8 +3,8 @@
     python -m benchmarks.best_values [--studies 5000]
 
 A run's score is its method's curve at its value, plus Gaussian noise with a standard deviation of 1. The curves of
-equal methods have the same highest mean. The race, the choice and the test are minrl's own functions. The runs of a seed
-share no noise. That would cancel, except that it would hide collapses from the race.
+equal methods have the same highest mean. The race, the choice and the test are minrl's own functions. The runs of a
+seed share no noise. That would cancel, except that it would hide collapses from the race.
 """
 
 import argparse

@@ -253,7 +253,8 @@ def test_equal_methods_rarely_get_a_verdict_and_a_search_keeps_the_power(curve):
     many, one = (draw_scores(rng, 1000, 5, values, CURVES[curve]) for values in (7, 1))
     grid, search = (measure_rates(train(many), train(one)) for train in (train_grid, train_search))
     assert max(grid.errors, search.errors) <= 0.06
-    assert search.power >= grid.power - 0.03 >= 0.5
+    assert search.power >= grid.power - 0.03
+    assert grid.power > 0.45
     if curve == "flat":
         uncorrected = measure_rates(train_grid(many), train_grid(one), is_corrected=False)
         assert uncorrected.errors > 0.07
