@@ -15,6 +15,7 @@ from minrl.core.files import parse_user_path, write_atomically
 from minrl.core.outputs import has_edits, write_output
 from minrl.sweeps.file.spec import LABEL_PATTERN
 from minrl.sweeps.file.writing import SweepDumper
+from minrl.sweeps.trainers.registry import choose_trainer
 
 GENERATED_SWEEP_SUFFIX = "_from_python.yaml"  # ends the name of the sweep file that is written for a dict
 
@@ -51,8 +52,8 @@ def as_sweep_file(spec: PathLike | Mapping[str, Any]) -> Iterator[tuple[str, lis
 
 
 def _convert_settings_to_lists(content: dict[str, Any]) -> dict[str, Any]:
-    """Converts settings given as dicts or strings to the lists of a sweep file. A custom trainer's stay."""
-    if "command" in content:
+    """Converts settings given as dicts or strings to the lists of a sweep file."""
+    if choose_trainer(content).keeps_spelling:
         return content
     converted = dict(content)
     if isinstance(overrides := content.get("overrides"), dict | str):

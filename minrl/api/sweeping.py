@@ -299,7 +299,7 @@ def _confirm_submission(request: SweepRequest, submission: Submission) -> Submis
     """Asks the user what needs a yes, and keeps the changes of the command line in a file."""
     request.confirm_training_again(submission)
     is_changed = request.changes != NO_CHANGES and submission.choices.resumes is None
-    if is_changed and submission.spec.program is None and request.confirm is None:
+    if is_changed and not submission.spec.trainer.keeps_spelling and request.confirm is None:
         submission = _write_changed_sweep_file(request, submission)
     request.check_consent(submission)
     return submission

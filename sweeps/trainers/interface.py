@@ -68,6 +68,7 @@ class Trainer(ABC):
 
     keys: ClassVar[Mapping[str, SweepKey]] = {}  # its own keys of the sweep file
     setting_prefix: ClassVar[str] = ""  # turns a name in `variants` into one of `TrialConfig`
+    keeps_spelling: ClassVar[bool] = False  # its values are texts, which minrl must not parse and write again
     restart_reason: ClassVar[str] = "no checkpoint"  # why an interrupted trial starts again
 
     # --- it reads its part of the sweep file --------------------------------------------------------------------------

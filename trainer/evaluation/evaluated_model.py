@@ -17,7 +17,7 @@ from minrl.core.errors import ConfigError, make_damaged_error
 from minrl.core.file_hashes import hash_json
 from minrl.core.files import parse_user_path, read_json
 from minrl.records.checksums import find_checksum_mismatches
-from minrl.records.directory import LifecycleState, TrialRecord
+from minrl.records.directory import OUTPUT_DIR, LifecycleState, TrialRecord
 from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.models.loading import load_hf_config
 from minrl.trainer.recording.adapter_base import find_adapter_base_model
@@ -77,8 +77,8 @@ def resolve_evaluated_model(model: str, runs_dir: Path) -> EvaluatedModel:
         return EvaluatedModel(model, path, None)
     trial = TrialRecord(folder)
     if trial.exists:
-        if trial.config().program.command is not None:
-            raise ConfigError(f"{model} has a custom trainer: give the folder of a model that it saved in output/")
+        if (folder / OUTPUT_DIR).is_dir() and not (folder / "policy").is_dir():
+            raise ConfigError(f"{model} has no policy/: give the folder of a model that its trainer saved in output/")
         if not (folder / "policy").is_dir() and not _is_done(trial):
             raise ConfigError(
                 f"{model} has no policy/ yet ({_describe_trial_status(trial)}): it is written when the trial is done"

@@ -15,7 +15,7 @@ from minrl.config.machine import require_vllm_and_compilers
 from minrl.core.errors import ConfigError
 from minrl.core.notes import print_note_once
 from minrl.core.rollout import Group, Problem
-from minrl.records.directory import TrialRecord
+from minrl.records.directory import OUTPUT_DIR, TrialRecord
 from minrl.records.evaluation import Evaluation
 from minrl.trainer.custom_code.open_episodes import close_ungraded_episodes
 from minrl.trainer.custom_code.task_loading import close_task, load_task
@@ -265,9 +265,10 @@ def _names_problems(request: EvaluationRequest) -> bool:
 
 
 def _find_saving_trial(model: EvaluatedModel) -> TrialRecord | None:
-    """The trial of minrl's own trainer that has saved this model."""
+    """The trial that has saved this model. Its settings say nothing about a model in its folder `OUTPUT_DIR`."""
     owner = model.trial or find_owning_trial(Path(model.place))
-    return owner if owner is not None and owner.config().program.command is None else None
+    is_output = owner is not None and Path(model.place).resolve().is_relative_to((owner.path / OUTPUT_DIR).resolve())
+    return None if is_output else owner
 
 
 def _find_settings_trials(models: Sequence[EvaluatedModel], names_problems: bool) -> list[TrialRecord | None]:

@@ -46,6 +46,7 @@ class CustomTrainer(Trainer):
     program: ProgramConfig
 
     setting_prefix = "program.values."
+    keeps_spelling = True
 
     @classmethod
     def from_trial(cls, config: TrialConfig) -> Self:
