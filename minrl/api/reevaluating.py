@@ -63,8 +63,8 @@ def add_evaluation(request: SweepRequest, name: str, settings: Sequence[str]) ->
     if not trained:
         raise ConfigError(f"no trial of {sweep} is done: run `minrl sweep {sweep}` first")
     submission = _build_unchanged_submission(request, runs_dir / sweep)
-    if submission.spec.program is not None:
-        raise ConfigError(f"{sweep} has a custom trainer: run `minrl evaluate` on a model that it saved")
+    advice = "run `minrl evaluate` on a model that it saved"
+    submission.spec.trainer.require_settings(sweep, "`minrl reevaluate`", advice)
     if not any(submission.options.storage.has_saved_models(row.path) for row in trained):
         raise ConfigError(f"no trial of {sweep} has a saved model: add --retrain to `minrl sweep` to train them again")
     if Path.cwd() != cwd:  # it is now that of the last submission

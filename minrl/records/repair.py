@@ -61,8 +61,8 @@ def find_record_damage(record: TrialRecord) -> Iterator[DamagedError]:
     ):
         yield make_damaged_error(record.path / FINAL_EVAL_FILE, "it is gone")
     is_done = status is not None and status.state is LifecycleState.done
-    # Only environment.json shows that a custom trainer has logged the steps, which may have gaps.
-    if status is not None and is_done and not record.has_steps(status.step) and not _try_to_read(record.environment):
+    # Only the settings show whether the steps may have gaps.
+    if status is not None and is_done and not record.has_steps(status.step) and not _try_to_read(record.config):
         yield make_damaged_error(record.path / "metrics.jsonl", "steps are missing")
 
 

@@ -11,7 +11,6 @@ from minrl.config.compose import (
     list_checker_task_overrides,
 )
 from minrl.config.model import parse_variant_at_step
-from minrl.config.schema import ProgramConfig
 from minrl.core.encodings import decode_text
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import parse_user_path
@@ -85,10 +84,6 @@ class SweepSpec(SweepGrid):
     evaluations: Mapping[str, tuple[str, ...]] = field(default_factory=dict, kw_only=True)
     edit_notes: tuple[str, ...] = field(default=(), kw_only=True)
     trainer: Trainer = field(default=DEFAULT_TRAINER, kw_only=True)
-
-    @property
-    def program(self) -> ProgramConfig | None:
-        return getattr(self.trainer, "program", None)
 
     def axes_to_dict(self) -> dict[str, Any]:
         """The key ``axes``, as the sweep file and plan.json store it."""

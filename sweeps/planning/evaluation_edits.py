@@ -132,7 +132,7 @@ class EvaluationEdit:
 def iter_evaluation_edits(spec: SweepSpec, history: SweepHistory) -> Iterator[EvaluationEdit]:
     """The file's edit of the evaluation, if it has one. Then the part of it that concerns unfinished trials, too."""
     plan = history.plan
-    if plan is None or spec.program is not None or plan["scale"] != spec.scale:
+    if plan is None or plan["scale"] != spec.scale:
         return
     earlier = tuple(plan["overrides"])
     if [item for item in earlier if _get_group(item)] == [item for item in spec.overrides if _get_group(item)]:

@@ -119,8 +119,9 @@ def plan_evaluations(
         if same_name is not None and mask_certain_secrets(same_name.settings) != mask_certain_secrets(settings):
             raise ConfigError(f"{spec.name} has an evaluation {name} with other settings: choose another --name")
         wanted[name] = replace(same_name or NamedEvaluation(name, (), is_added=True), settings=settings)
-    if wanted and spec.program is not None:
-        raise ConfigError(f"{spec.name} has a custom trainer: evaluate its models with the key `evaluate`")
+    if wanted:
+        advice = "evaluate its models with the key `evaluate`"
+        spec.trainer.require_settings(spec.source, "a named evaluation", advice)
     submission = get_submission_file(sweep_dir, (plan or EMPTY_PLAN).get("submission", ""))
     is_own = submission.is_file() and is_own_submission(submission)
     for name, named in wanted.items():

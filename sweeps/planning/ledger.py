@@ -44,6 +44,7 @@ from minrl.records.repair import find_record_damage, read_status_despite_loss
 from minrl.records.stop_request import read_stop_request
 from minrl.sweeps.planning.search import SearchState, follow_search
 from minrl.sweeps.planning.search_terms import TrialEnd
+from minrl.sweeps.trainers.registry import DEFAULT_TRAINER, get_trial_trainer
 from minrl.trainer.recording.resuming import has_more_steps, why_results_outdated
 from minrl.trainer.trial.display.no_signal import read_no_signal_warnings
 from minrl.trainer.trial.display.progress import extract_held_out_curve
@@ -185,18 +186,11 @@ class TrialRow:
 
     def read_resume_step(self) -> int | None:
         """The step from which an unfinished trial continues; None if it starts again."""
-        record = TrialRecord(self.path)
-        environment = _read_environment(record) or {}
-        if "program" in environment:
-            status = read_status_despite_loss(record)
-            if "trained" in environment or (status is not None and status.state is LifecycleState.done):
-                return self.step
-            with suppress(DamagedError, FileNotFoundError):  # the trial restores its settings when it starts
-                return self.step if record.config().program.resume else None
-        step = record.checkpoint_step()
-        if step is None and self.ended_at is None and (self.path.parent / RECORDS_ONLY_FILE).exists():
-            return self.step or None  # the step of its checkpoint in object storage is at most this
-        return step if step is not None and record.has_steps(step) else None
+        record, trainer = TrialRecord(self.path), DEFAULT_TRAINER
+        with suppress(DamagedError, FileNotFoundError):  # the trial restores its settings when it starts
+            trainer = get_trial_trainer(record.config())
+        is_elsewhere = self.ended_at is None and (self.path.parent / RECORDS_ONLY_FILE).exists()
+        return trainer.find_resume_step(record, self.step, is_elsewhere)
 
     @property
     def progress(self) -> str:

@@ -2,7 +2,7 @@
 
 A sweep file chooses its trainer once (`registry`). Other code calls `spec.trainer`, `trial.trainer` or `job.trainer`,
 and never asks which one it has. If it would have to, make the answer data that is empty for the other trainers, or
-move the work into the trainer. Only `train` and `evaluate` may import PyTorch for a trial that has been checked before.
+move the work into the trainer. Planning imports this package, so import PyTorch and pandas only inside a method.
 """
 
 from abc import ABC, abstractmethod
@@ -64,28 +64,28 @@ class Attempt:
 
 
 class Trainer(ABC):
-    """Checks a trial, names its inputs, estimates its needs, trains it and evaluates it."""
+    """Checks a trial, names its inputs, estimates its needs, trains it and evaluates it.
+
+    The methods that are not abstract find or add nothing by default. To add a trainer, subclass
+    `custom.base.CustomTrainer`, which leaves three methods, and add it to `registry.TRAINERS`.
+    """
 
     keys: ClassVar[Mapping[str, SweepKey]] = {}  # its own keys of the sweep file
     setting_prefix: ClassVar[str] = ""  # turns a name in `variants` into one of `TrialConfig`
     keeps_spelling: ClassVar[bool] = False  # its values are texts, which minrl must not parse and write again
     restart_reason: ClassVar[str] = "no checkpoint"  # why an interrupted trial starts again
 
-    # --- it reads its part of the sweep file --------------------------------------------------------------------------
+    # --- it turns the sweep file into settings ------------------------------------------------------------------------
 
     @classmethod
-    @abstractmethod
     def read_settings(cls, content: Any, file: Path) -> Any:
         """The file's unchecked content, with lists of ``name=value`` in `variants` and `overrides`."""
+        return content
 
     @classmethod
     @abstractmethod
     def from_file(cls, content: Mapping[str, Any], folder: Path) -> Self:
         """The trainer of a file in `folder`, whose content fits the schema."""
-
-    @abstractmethod
-    def format_setting(self, name: str, value: Scalar) -> str:
-        """``name=value``, as in `variants`."""
 
     @abstractmethod
     def build_cells(
@@ -104,6 +104,10 @@ class Trainer(ABC):
     def list_settings(self, config: TrialConfig) -> dict[str, str]:
         """The settings that it reads, by their names in `variants`. Secrets are masked."""
 
+    @abstractmethod
+    def format_setting(self, name: str, value: Scalar) -> str:
+        """``name=value``, as in `variants`."""
+
     def name_setting(self, key: str) -> str:
         """The name that the sweep file has for a key of `TrialConfig`."""
         return key
@@ -112,35 +116,36 @@ class Trainer(ABC):
         """The stored settings of a trial whose sweep file is now in `folder`."""
         return config
 
-    # --- it checks ----------------------------------------------------------------------------------------------------
+    # --- it checks a trial --------------------------------------------------------------------------------------------
 
-    @abstractmethod
     def check_file(self, grid: SweepGrid, file: Path) -> None:
         """Raises `ConfigError` for mistakes that only the text of the file shows."""
+        return
 
-    @abstractmethod
     def check_data(self, config: TrialConfig) -> Sequence[str]:
         """Notes on a trial's data. Raises `ConfigError` if it cannot use them."""
+        return ()
 
-    def check_metric(self, name: str, evaluations: Collection[str]) -> None:  # noqa: B027
+    def check_metric(self, name: str, evaluations: Collection[str]) -> None:
         """Raises `ConfigError` if a search could not rank trials by this metric, as far as that is known beforehand."""
+        return
 
-    @abstractmethod
     def list_warnings(self, config: TrialConfig, trains_here: bool = True) -> list[str]:
         """A line for each setting that is allowed, but rarely intended."""
+        return []
 
-    @abstractmethod
     def require_settings(self, source: str, feature: str, advice: str) -> None:
         """Raises `ConfigError` unless it trains as minrl's settings say, which this `feature` changes or explains."""
+        return
 
-    @abstractmethod
     def ask_consent(self, grid: SweepGrid, runs_dir: Path | None, is_given: bool) -> list[str]:
         """Raises `ConfigError` unless the user trusts what the file runs. Returns the options that say so elsewhere.
 
         runs_dir: remembers the answer. is_given: by an option.
         """
+        return []
 
-    # --- it names a trial's inputs ------------------------------------------------------------------------------------
+    # --- it names its inputs, and estimates its needs -----------------------------------------------------------------
 
     @abstractmethod
     def find_inputs(self, config: TrialConfig, variant: str) -> TrialInputs:
@@ -151,32 +156,20 @@ class Trainer(ABC):
         """For each seed, all that decides the results of a trial that starts now."""
 
     @abstractmethod
-    def plan_evaluations(
-        self, trial: Recipe, variant: str, named: Sequence[NamedEvaluation]
-    ) -> list[PlannedEvaluation]:
-        """All that `evaluate` is to do after the trial's training. named: those of the sweep."""
-
-    @abstractmethod
-    def list_model_folders(self, record: TrialRecord) -> Sequence[str]:
-        """The folders of a finished trial without which it cannot be evaluated."""
-
-    # --- it describes a trial -----------------------------------------------------------------------------------------
+    def estimate_needs(self, configs: Sequence[TrialConfig]) -> Needs:
+        """What these trials need of a machine."""
 
     @abstractmethod
     def describe_run(self, config: TrialConfig) -> RunDescription:
         """Its model and its task."""
 
-    @abstractmethod
     def describe_example(
         self, config: TrialConfig, identity: TrialIdentity, path: Path, details: bool
     ) -> tuple[str, str] | None:
         """A heading, and what the trial in `path` starts with, for a dry run."""
+        return None
 
-    @abstractmethod
-    def estimate_needs(self, configs: Sequence[TrialConfig]) -> Needs:
-        """What these trials need of a machine."""
-
-    # --- it runs a trial ----------------------------------------------------------------------------------------------
+    # --- it trains ----------------------------------------------------------------------------------------------------
 
     @abstractmethod
     def use_code(self, code: CodeCopy) -> AbstractContextManager[None]:
@@ -185,6 +178,25 @@ class Trainer(ABC):
     @abstractmethod
     def train(self, attempt: Attempt) -> Progress:
         """Trains the trial from where it was interrupted, and writes its folder (`records.directory`)."""
+
+    def find_resume_step(self, record: TrialRecord, step: int, is_elsewhere: bool) -> int | None:
+        """The step from which a trial continues that was interrupted at `step`; None if it starts again.
+
+        is_elsewhere: this machine has only its records.
+        """
+        return None
+
+    # --- it evaluates -------------------------------------------------------------------------------------------------
+
+    def plan_evaluations(
+        self, trial: Recipe, variant: str, named: Sequence[NamedEvaluation]
+    ) -> list[PlannedEvaluation]:
+        """All that `evaluate` is to do after the trial's training. named: those of the sweep."""
+        return []
+
+    def list_model_folders(self, record: TrialRecord) -> Sequence[str]:
+        """The folders of a finished trial without which it cannot be evaluated."""
+        return ()
 
     @abstractmethod
     def evaluate(self, attempt: Attempt, evaluation: PlannedEvaluation) -> Progress:

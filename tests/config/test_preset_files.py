@@ -17,6 +17,7 @@ from minrl.config.model import TOY_SIZE_SETTINGS
 from minrl.config.preset_files import PRESETS_DIR, _compose_with_hydra, list_presets, precompose_algorithms
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps, load_spec
+from minrl.sweeps.trainers.custom.command_trainer import CommandTrainer
 
 ConfigStore.instance().store(name="trial_config", node=TrialConfig)
 
@@ -53,7 +54,7 @@ def by_us(*overrides: str) -> str:
 )
 def test_built_in_variants_compose_as_with_hydra(name: str) -> None:
     spec = load_spec(find_sweep_file(name))
-    if spec.program is not None:  # its variants are settings of another trainer
+    if isinstance(spec.trainer, CommandTrainer):  # its variants are settings of another trainer
         return
     points = list(itertools.product(*spec.axes.values()))
     shown = max(len(spec.variants), len(points))  # each variant and each point at least once

@@ -43,6 +43,15 @@ def keys_of(section: Any, prefix: str = "") -> list[str]:
     return found
 
 
+OF_A_COMMAND = {key for key in keys_of(TrialConfig()) if key.startswith("program.")}
+
+
+def test_no_override_reaches_the_settings_of_a_command() -> None:
+    for key in OF_A_COMMAND:
+        with pytest.raises(ConfigError, match="with the key `command`"):
+            compose([f"{key}=1"])
+
+
 def acting(unread: UnusedSettings) -> set[str]:
     """The schema's keys that are not refused."""
     found = set()
@@ -52,7 +61,7 @@ def acting(unread: UnusedSettings) -> set[str]:
         except ConfigError:
             continue
         found.add(key)
-    return found
+    return found - OF_A_COMMAND
 
 
 def test_settings_that_affect_an_evaluation() -> None:
@@ -79,7 +88,10 @@ def test_settings_that_affect_a_base_model() -> None:
 
 
 def test_settings_that_affect_a_trial() -> None:
-    assert set(keys_of(TrialConfig())) - acting(UNUSED_BY_TRAIN) == {"resources.cpus", "resources.accelerator"}
+    assert set(keys_of(TrialConfig())) - acting(UNUSED_BY_TRAIN) - OF_A_COMMAND == {
+        "resources.cpus",
+        "resources.accelerator",
+    }
     own = compose(["model.path=some/model"])
     assert acting(find_unused_settings(own)) & OF_A_BASE == OF_A_GIVEN_MODEL
     tuned = compose(["model=smollm2_135m", "model.sft.steps=1"])

@@ -11,6 +11,7 @@ from minrl.config.compose import compose
 from minrl.config.preset_files import list_presets
 from minrl.sweeps.file.spec import SPECS_DIR, find_sweep_file, list_built_in_modules, list_built_in_sweeps, load_spec
 from minrl.sweeps.planning.trials import expand_to_trials, get_sweep_cli_argument
+from minrl.sweeps.trainers.custom.command_trainer import CommandTrainer
 
 TRIALS = {  # variants x axis values x seeds
     "demo": 2 * 1 * 5,
@@ -166,7 +167,7 @@ def test_a_side_study_has_the_code_at_the_top(name: str, scripts: list[str], mon
         spec = load_spec(find_sweep_file(argument))
         assert get_sweep_cli_argument(spec) == name
         assert list_built_in_modules(spec) == [SPECS_DIR / script for script in scripts]
-        assert spec.program is None or Path(spec.program.folder) == SPECS_DIR.resolve()
+        assert not isinstance(spec.trainer, CommandTrainer) or Path(spec.trainer.program.folder) == SPECS_DIR.resolve()
 
 
 def test_a_users_folder_of_side_studies_has_its_own_code(tmp_path: Path) -> None:

@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from minrl.config.compose import flatten_config
 from minrl.config.run_names import append_final_problem_count
 from minrl.core import keys
 from minrl.core.addresses import parse_sqlite_path
@@ -37,6 +38,7 @@ from minrl.records.tracking.contents import (
     GROUPS_TABLE,
     SAMPLES_TABLE,
     TrialScore,
+    build_run_settings,
     iter_metric_values,
     read_trial_score,
 )
@@ -105,13 +107,14 @@ def _send_datasets(client: MlflowClient, run: Run, record: TrialRecord, source: 
         return
     recorded = record.environment().get("inputs", {}).get("hashes", {})
     hashes = {label: digest for label, digest in recorded.items() if label.startswith("task.params.")}
-    if record.config().program.command is not None:
+    has_task = "task.name" in build_run_settings(flatten_config(record.config()), {})
+    if not has_task:  # then all files that it names count
         hashes = dict(source.inputs) if source else {}
     datasets: list[tuple[str, str, str, dict[str, Any]]] = [
         (label.removeprefix("task.params."), digest, "local", {"uri": label.rpartition("=")[2]})
         for label, digest in hashes.items()
     ]
-    if not datasets and record.config().program.command is None:
+    if not datasets and has_task:
         task = record.config().task
         digest = compute_checksum(json.dumps([task.name, mask_secrets(task.params)], sort_keys=True))
         datasets = [(record.names().task or task.name, digest, "code", {"tags": {"task": task.name}})]

@@ -39,10 +39,6 @@ class BuiltInTrainer(Trainer):
     """Trains in the trial's process, with the settings of `minrl.config`."""
 
     @classmethod
-    def read_settings(cls, content: Any, file: Path) -> Any:
-        return content
-
-    @classmethod
     def from_file(cls, content: Mapping[str, Any], folder: Path) -> Self:
         return cls()
 
@@ -75,12 +71,6 @@ class BuiltInTrainer(Trainer):
     def list_warnings(self, config: TrialConfig, trains_here: bool = True) -> list[str]:
         return list_setting_warnings(config, trains_here)
 
-    def require_settings(self, source: str, feature: str, advice: str) -> None:
-        pass
-
-    def ask_consent(self, grid: SweepGrid, runs_dir: Path | None, is_given: bool) -> list[str]:
-        return []  # `build_cells` rejects modules that the user has not allowed
-
     def find_inputs(self, config: TrialConfig, variant: str) -> TrialInputs:
         return BuiltInInputs(config, variant)
 
@@ -112,6 +102,12 @@ class BuiltInTrainer(Trainer):
         launcher = attempt.launcher and attempt.launcher(config.resources, path / LOG_FILE)
         arguments = (config, attempt.identity, path, attempt.bases_dir, attempt.tracking, launcher)
         return run_trial(*arguments, base=attempt.base, forks=attempt.forks)
+
+    def find_resume_step(self, record: TrialRecord, step: int, is_elsewhere: bool) -> int | None:
+        saved = record.checkpoint_step()
+        if saved is None and is_elsewhere:
+            return step or None  # the step of its checkpoint in object storage is at most this
+        return saved if saved is not None and record.has_steps(saved) else None
 
     def plan_evaluations(
         self, trial: Recipe, variant: str, named: Sequence[NamedEvaluation]

@@ -16,8 +16,6 @@ from minrl.core.code_copy import CodeCopy, read_from_copy
 from minrl.core.errors import ConfigError
 from minrl.core.masking import mask_secrets
 from minrl.core.values import read_yaml
-from minrl.records.directory import TrialIdentity, TrialRecord
-from minrl.records.evaluation import NamedEvaluation
 from minrl.sweeps.grid.sweep_grid import Scalar, SweepGrid
 from minrl.sweeps.trainers.custom.inputs import CustomInputs, CustomRecipe
 from minrl.sweeps.trainers.custom.settings import (
@@ -102,20 +100,8 @@ class CustomTrainer(Trainer):
     def move_to_folder(self, config: TrialConfig, folder: Path) -> TrialConfig:
         return replace(config, program=replace(config.program, folder=str(folder)))
 
-    def check_file(self, grid: SweepGrid, file: Path) -> None:
-        pass  # `read_settings` has read its text
-
-    def check_data(self, config: TrialConfig) -> Sequence[str]:
-        return ()
-
-    def list_warnings(self, config: TrialConfig, trains_here: bool = True) -> list[str]:
-        return []
-
     def require_settings(self, source: str, feature: str, advice: str) -> None:
         raise ConfigError(f"{source} runs a custom trainer, but {feature} needs minrl's own settings: {advice}")
-
-    def ask_consent(self, grid: SweepGrid, runs_dir: Path | None, is_given: bool) -> list[str]:
-        return []
 
     @abstractmethod
     def find_inputs(self, config: TrialConfig, variant: str) -> CustomInputs: ...
@@ -132,24 +118,11 @@ class CustomTrainer(Trainer):
     def describe_run(self, config: TrialConfig) -> RunDescription:
         return build_run_description(mask_secrets(flatten_config(config)))
 
-    def describe_example(
-        self, config: TrialConfig, identity: TrialIdentity, path: Path, details: bool
-    ) -> tuple[str, str] | None:
-        return None
-
     def estimate_needs(self, configs: Sequence[TrialConfig]) -> Needs:
         return Needs(configs, "the memory and time of a custom trainer are not known")
 
     def use_code(self, code: CodeCopy) -> AbstractContextManager[None]:
         return read_from_copy(code)
-
-    def plan_evaluations(
-        self, trial: Recipe, variant: str, named: Sequence[NamedEvaluation]
-    ) -> list[PlannedEvaluation]:
-        return []
-
-    def list_model_folders(self, record: TrialRecord) -> Sequence[str]:
-        return ()  # only its own evaluation knows what it needs
 
     def evaluate(self, attempt: Attempt, evaluation: PlannedEvaluation) -> Progress:
         raise NotImplementedError("a trainer that plans an evaluation must run it")

@@ -16,6 +16,7 @@ from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, 
 from minrl.records.evaluation import NamedEvaluation
 from minrl.records.log import LOG_FILE
 from minrl.records.planned_results import HEADLINE
+from minrl.records.repair import read_status_despite_loss
 from minrl.sweeps.grid.sweep_grid import SweepGrid
 from minrl.sweeps.trainers.custom.base import CustomTrainer
 from minrl.sweeps.trainers.custom.commands import (
@@ -73,6 +74,13 @@ class CommandTrainer(CustomTrainer):
         path = attempt.path
         statuses = run_custom_trainer(attempt.config, attempt.identity, path, path / LOG_FILE, attempt.tracking)
         return _report_new_steps(statuses, TrialRecord(path))
+
+    def find_resume_step(self, record: TrialRecord, step: int, is_elsewhere: bool) -> int | None:
+        status = read_status_despite_loss(record)
+        with suppress(DamagedError, FileNotFoundError):
+            if "trained" in record.environment():
+                return step
+        return step if self.program.resume or (status is not None and status.state is LifecycleState.done) else None
 
     def plan_evaluations(
         self, trial: Recipe, variant: str, named: Sequence[NamedEvaluation]

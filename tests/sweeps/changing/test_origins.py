@@ -242,7 +242,7 @@ def test_an_upgrade_is_named(project, monkeypatch):
 def test_another_gpu_is_named(project, monkeypatch):
     recorder = command_origin if project.has_custom_trainer else origin_recorder
     for variant, gpu in (("a", "A100"), ("b", "H100")):
-        monkeypatch.setattr(recorder, "describe_gpu", lambda config, gpu=gpu: {origin_recorder.GPU_TYPE: gpu})
+        monkeypatch.setattr(recorder, "describe_gpu", lambda config, gpu=gpu, **_: {origin_recorder.GPU_TYPE: gpu})
         project.submit("--retrain", "--variants", variant)
     assert project.list_lines() == ["a and b also differ in the type of GPU"]
     assert project.find_origin_failure(project.compare()[0]) is None

@@ -13,6 +13,7 @@ from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps, load_s
 from minrl.sweeps.file.writing import format_commented_sweep, write_new_sweep_file
 from minrl.sweeps.planning.main_settings import MAIN_SETTINGS, describe_main_settings
 from minrl.sweeps.planning.trials import expand_to_trials
+from minrl.sweeps.trainers.custom.command_trainer import CommandTrainer
 
 
 @pytest.fixture(autouse=True)
@@ -26,10 +27,10 @@ def test_each_built_in_sweep_is_written_as_it_is(name, tmp_path):
     spec, notes = apply_sweep_changes(original, SweepChanges(seeds="3-4"))
     write_new_sweep_file(tmp_path / "copy.yaml", format_commented_sweep(original, spec, notes), original)
     copy = load_spec(tmp_path / "copy.yaml")
-    assert replace(copy, source="", program=None) == replace(original, seeds=(3, 4), source="", program=None)
-    if original.program is not None:
-        assert copy.program.command == original.program.command
-    has_code = original.program is not None or name in ("gallery", "remedies", "my_method")
+    assert replace(copy, source="", trainer=None) == replace(original, seeds=(3, 4), source="", trainer=None)
+    if has_command := isinstance(original.trainer, CommandTrainer):
+        assert copy.trainer.program.command == original.trainer.program.command
+    has_code = has_command or name in ("gallery", "remedies", "my_method")
     assert any(tmp_path.glob("*.py")) == has_code
 
 

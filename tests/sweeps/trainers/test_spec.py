@@ -11,7 +11,6 @@ from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import expand_to_trials, find_differing_settings
-from minrl.trainer.recording.input_hashes import check_inputs_unchanged, hash_trial_inputs
 
 COMMAND = "python train.py --loss {loss} --seed {seed} --out {dir}"
 
@@ -81,14 +80,3 @@ def test_no_other_setting_can_name_a_command() -> None:
     for override in ("program.command=ls", "++program.command=ls", "+program.values.x=1"):
         with pytest.raises(ConfigError, match="a sweep file names its trainer with the key `command`"):
             compose([override])
-
-
-def test_a_script_that_changes_during_the_sweep_stops_later_trials(tmp_path: Path) -> None:
-    """They would run other code under the id of the old one."""
-    (tmp_path / "train.py").write_text("1")
-    config = expand_to_trials(load_spec(written(tmp_path)))[0].config
-    noted = hash_trial_inputs(config)
-    check_inputs_unchanged(config, noted)
-    (tmp_path / "train.py").write_text("22")
-    with pytest.raises(ConfigError, match=r"train\.py changed after the sweep started"):
-        check_inputs_unchanged(config, noted)
