@@ -3,7 +3,8 @@
 Each submission contains its plan, and plan.json repeats the newest. Either is enough, so no decision is lost with one
 file. Sweeps from before minrl 0.8 have only plan.json.
 
-To add a field, add it to `Plan` as `NotRequired`, say what its absence means, and write it in `build_plan`.
+To add a field, add it to `Plan` as `NotRequired`, say what its absence means, and write it in
+`sweeps.running.plan_writer`.
 """
 
 import hashlib
@@ -165,7 +166,7 @@ class Plan(TypedDict):
     tried: NotRequired[list[TriedCell]]  # what had finished whenever an edit removed a value or changed the length
 
 
-# Stands in where a sweep has no plan yet. Never change it.
+# Stands in where there is no plan, as in `(plan or EMPTY_PLAN)["trials"]`. Never change it.
 EMPTY_PLAN: Final[Plan] = {
     "name": "",
     "scale": "",

@@ -3,24 +3,17 @@
 import json
 import os
 import socket
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
-from uuid import uuid4
 
 from rich.console import Console
 
-from minrl.core.errors import ConfigError
-from minrl.core.masking import find_secrets
-from minrl.core.private_hash import read_mask_key
 from minrl.records.copy_rules import choose_copy_modes
-from minrl.records.looks import list_earlier_looks
-from minrl.records.plan import EMPTY_PLAN, PLAN_FILE, Plan, get_sweep_id, list_submission_files, read_plan, write_plan
+from minrl.records.plan import PLAN_FILE, Plan, read_plan, write_plan
 from minrl.records.planned_results import PlannedResults
 from minrl.records.repository import read_repository_state
-from minrl.records.result_versions import RESULTS_VERSION
 from minrl.records.source import get_user_name
 from minrl.records.submissions import (
     SubmissionRecord,
@@ -32,17 +25,13 @@ from minrl.records.submissions import (
 )
 from minrl.sweeps.planning.code import get_files_key, hash_uncopied_inputs
 from minrl.sweeps.planning.estimate.gpu_sharing import choose_gpu_reservations
-from minrl.sweeps.planning.evaluations import build_evaluations_entry
-from minrl.sweeps.planning.plan_settings import build_plan_settings
-from minrl.sweeps.planning.retraining import list_retrainings
-from minrl.sweeps.planning.submitted_sweep import describe_scheduling
-from minrl.sweeps.planning.trials import PlannedTrial, build_plan, build_plan_entries, sort_by_priority
+from minrl.sweeps.planning.trials import PlannedTrial, sort_by_priority
 from minrl.sweeps.running.options import RunOptions
 from minrl.sweeps.running.plan_report import PlanReport, build_plan_report, print_plan
-from minrl.sweeps.running.planned_sweep import PlannedSweep, review_edits
+from minrl.sweeps.running.plan_writer import build_submission_plan
+from minrl.sweeps.running.planned_sweep import PlannedSweep
 from minrl.sweeps.running.submission import plan_again
 from minrl.sweeps.running.trial_folders import prepare_trial_folders
-from minrl.sweeps.running.tried import list_source_plans, list_tried_cells
 from minrl.sweeps.storage.search_record import update_search_record
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.slurm_jobs import record_job_command
@@ -141,9 +130,7 @@ def build_submission_record(
 ) -> SubmissionRecord:
     """The sweep's next submission. Call this and `publish_submission` within `lock_submissions`."""
     spec, sweep_dir, trials = sweep.spec, sweep.sweep_dir, sweep.trials
-    numbers = [int(file.name.partition("-")[0]) for file in list_submission_files(sweep_dir)]
-    plan = _build_submission_plan(sweep, options, report.description)
-    plan |= {"id": _find_sweep_id(sweep_dir), "submission": f"{max(numbers, default=0) + 1:04d}-{uuid4().hex[:8]}"}
+    plan = build_submission_plan(sweep, options, report.description)
     gpus = choose_gpu_reservations(trials, options.trains_elsewhere, console)
     inputs_by_cell: dict[tuple[str, int | None], Mapping[str, str]] = {}
     submitted = {}
@@ -187,51 +174,6 @@ def build_submission_record(
         plan=plan,
         trials=submitted,
     )
-
-
-def _build_submission_plan(sweep: PlannedSweep, options: RunOptions, description: str) -> Plan:
-    """The content of plan.json."""
-    spec, choices, trials = sweep.spec, sweep.choices, sweep.trials
-    if choices.single is not None:
-        return build_plan(spec, trials, RESULTS_VERSION)
-    previous = read_plan(sweep.sweep_dir)
-    if choices.resumes is not None:
-        plan = choices.resumes.plan.copy()
-        if previous is None or previous["trials"] != plan["trials"]:
-            raise ConfigError(f"another submission has just changed {spec.name}: run this command again")
-        if any(trial.evaluations for trial in trials):
-            plan["trials"] = build_plan_entries(trials)
-        if sweep.evaluations:
-            plan["evaluations"] = build_evaluations_entry(sweep.evaluations)
-        return plan | {"submitted_at": time.time(), "code_hash": RESULTS_VERSION}
-    plan = build_plan(spec, trials, RESULTS_VERSION)
-    if sweep.evaluations:
-        plan["evaluations"] = build_evaluations_entry(sweep.evaluations)
-    if retrainings := list_retrainings(previous, trials):
-        plan["retrainings"] = retrainings
-    review_edits(sweep, trains_here=not options.trains_elsewhere).add_to_plan(plan)
-    plan["scheduling"] = describe_scheduling(spec)
-    if spec.tags:
-        plan["tags"] = dict(spec.tags)
-    if spec.upload:
-        plan["upload"] = list(spec.upload)
-    if choices.confirms is not None:
-        plan["confirms"] = dict(choices.confirms.claims)
-    looks = choices.looks or (previous or EMPTY_PLAN).get("looks", ())
-    plan |= {"settings": build_plan_settings(trials), "of": description, "looks": list(looks)}
-    if tried := list_tried_cells(sweep.history, trials, sweep.list_archived().values()):
-        plan["tried"] = tried
-    if find_secrets(plan):
-        plan["private_key"] = (previous or EMPTY_PLAN).get("private_key") or read_mask_key()
-    finished = {row.trial_id for row in sweep.needed_rows if row.is_trained}
-    plan["earlier_looks"] = list_earlier_looks(previous, plan, finished, list_source_plans(trials))
-    return plan
-
-
-def _find_sweep_id(sweep_dir: Path) -> str:
-    """The id that the sweep got at its first submission, or a new one."""
-    plan = read_plan(sweep_dir)
-    return get_sweep_id(plan) if plan else uuid4().hex
 
 
 def publish_submission(shared: SharedFolder, record: SubmissionRecord, trials: Sequence[PlannedTrial]) -> None:
