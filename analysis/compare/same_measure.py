@@ -46,6 +46,8 @@ _MAX_PEER_RATIO = 1.25  # a factor between scores of one variant
 
 def check_same_measure(runs: ComparedRuns) -> Condition:
     """Checks that both sides define the metric in the same way, and log it in the same unit."""
+    if _have_one_evaluation(runs):
+        return Condition(SAME_MEASURE)
     if (mismatch := _find_evaluation_mismatch(runs)) is not None:
         return mismatch
     definition = _check_same_definition(runs)
@@ -53,6 +55,14 @@ def check_same_measure(runs: ComparedRuns) -> Condition:
         merge_failed_conditions([*_find_sampling_mismatches(runs), *_find_measure_mismatches(runs), definition])
         or definition
     )
+
+
+def _have_one_evaluation(runs: ComparedRuns) -> bool:
+    """Whether all results have the same problems, prompt, sampling and grader, however the runs were trained."""
+    logged = read_logged_evaluations(runs.histories.runs)
+    entries = (logged.get(run, {}).get(runs.evaluation or HEADLINE) for run in runs.changed_evaluation_settings)
+    results = {entry.key if entry is not None and entry.is_resolved else None for entry in entries}
+    return len(results) == 1 and None not in results
 
 
 def _find_evaluation_mismatch(runs: ComparedRuns) -> Condition | None:

@@ -59,7 +59,7 @@ def resolve_evaluation(trial: TrialConfig, settings: Sequence[str]) -> Evaluatio
     the trial's, and a named grader replaces all of its grading. At temperature 0, one response is enough.
     """
     settings = unify_setting_names(settings)
-    return override_evaluation(reset_grader(trial, settings), settings)
+    return override_evaluation(_reset_grader(trial, settings), settings)
 
 
 def override_evaluation(trial: TrialConfig, settings: Sequence[str]) -> Evaluation:
@@ -135,11 +135,11 @@ def _mark_inherited_columns(task: TaskConfig, settings: Sequence[str]) -> list[s
     return [f"task.params.inherited=[{','.join(keys)}]"] if keys else []
 
 
-def reset_grader(trial: TrialConfig, settings: Sequence[str]) -> TrialConfig:
+def _reset_grader(trial: TrialConfig, settings: Sequence[str]) -> TrialConfig:
     """The trial without what it has set for a grader that `settings` replace.
 
     A threshold or a parameter alone adjusts the trial's grader. But a setting of the answer checker names that checker,
-    if the trial does not use it.
+    if the trial does not use it. The format of answers stays for as long as the instruction that asks for it.
     """
     task, named = trial.task, _read_values(settings).keys()
     checker_params = CHECKER_PARAMS if is_dataset_task(task) else ()
@@ -147,7 +147,9 @@ def reset_grader(trial: TrialConfig, settings: Sequence[str]) -> TrialConfig:
     naming_params = checker_params[:1] if uses_checker or not checker_params else (*checker_params, "take")
     if named & {_REWARD, *(f"task.params.{name}" for name in naming_params)}:
         fields: Sequence[str] = REWARD_SETTINGS
-        task = replace(task, params={name: value for name, value in task.params.items() if name not in checker_params})
+        has_own_prompt = checker_params and "task.params.instruction" in named
+        replaced = (*checker_params, "take") if has_own_prompt else checker_params
+        task = replace(task, params={name: value for name, value in task.params.items() if name not in replaced})
     elif _CORRECT_BY in named:
         fields = ("correct_from",)
     else:

@@ -8,16 +8,14 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from minrl.config import TaskConfig, TrialConfig
-from minrl.config.compose import flatten_config, override_key
+from minrl.config import TaskConfig
 from minrl.core.errors import ConfigError
 from minrl.core.file_hashes import hash_json
 from minrl.core.masking import MASK, find_secrets, mask_certain_secrets, mask_secrets
-from minrl.core.values import format_scalar
 from minrl.records.evaluation import Evaluation, Grader, NamedEvaluation
 from minrl.records.upgrade import upgrade_evaluation_settings
 from minrl.trainer.custom_code.task_loading import canonical_task_name, import_task_class
-from minrl.trainer.evaluation.named import override_evaluation, reset_grader, resolve_evaluation, unify_setting_names
+from minrl.trainer.evaluation.named import override_evaluation, resolve_evaluation, unify_setting_names
 from minrl.trainer.evaluation.settings import is_dataset_task
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX
 from minrl.trainer.recording.recipes import Recipe, replace_paths_by_hashes
@@ -31,20 +29,19 @@ class PlannedEvaluation(NamedEvaluation):
 
     key: that of its result. value: None if the trial's trainer has its own way to evaluate.
     measured: the part of `value` that the key is made from.
-    changes: overrides for all that differs from the trial's settings. Comparisons read them.
     former_key: the one that an earlier release gave the same evaluation, if that is known.
     """
 
     key: str
     value: Evaluation | None = field(default=None, repr=False)
     measured: Mapping[str, Any] = field(default_factory=dict, repr=False)
-    changes: tuple[str, ...] = ()
     former_key: str = ""
 
     def describe_request(self) -> dict[str, Any]:
         """What is stored with its result."""
         described = {"name": self.name, "key": self.key, "evaluation": self.measured}
-        return {"overrides": list(self.changes), "fingerprint": self.fingerprint, **described}
+        overrides = mask_certain_secrets(unify_setting_names(self.settings))
+        return {"overrides": overrides, "fingerprint": self.fingerprint, **described}
 
 
 class KnownResult(NamedTuple):
@@ -70,7 +67,6 @@ def plan_evaluation_of_trial(named: NamedEvaluation, trial: Recipe) -> PlannedEv
         key=f"{MASK}-{key}" if find_secrets(named.settings) else key,
         value=value,
         measured=measured,
-        changes=_list_changes(trial.config, named),
     )
 
 
@@ -133,12 +129,3 @@ def _list_unused_params(value: Evaluation) -> set[str]:
     defaults = inspect.signature(import_task_class(value.problems.task)).parameters
     unchanged = {name for name, item in params.items() if name in defaults and item == defaults[name].default}
     return {"processes", *unchanged, *(_TRAINING_PARAMS if params.get("eval") else ())}
-
-
-def _list_changes(trial: TrialConfig, named: NamedEvaluation) -> tuple[str, ...]:
-    """The evaluation's settings, after those of the trial's grader that they reset."""
-    settings = unify_setting_names(named.settings)
-    trained, reset = flatten_config(trial), flatten_config(reset_grader(trial, settings))
-    skipped = {*map(override_key, settings), "task.threshold_confirmed"}
-    resets = (key for key, value in trained.items() if reset.get(key) != value and key not in skipped)
-    return tuple(mask_certain_secrets([*(f"{key}={format_scalar(reset.get(key))}" for key in resets), *settings]))

@@ -258,6 +258,8 @@ def _describe_result(name: str, result: StoredResult, record: TrialRecord) -> di
     described = {"settings": settings, "fingerprint": fingerprint and mask_digest(fingerprint, settings)}
     if result.key != fingerprint:
         described["result"] = mask_digest(str(result.key), settings if name else record.read_config_dict())
+    if "evaluation" in result.asked:
+        described["is_resolved"] = True
     if result.prefix != keys.evaluation_key(name, ""):
         described["folder"] = result.prefix
     return described

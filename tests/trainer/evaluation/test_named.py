@@ -52,6 +52,8 @@ def test_a_threshold_or_a_parameter_alone_adjusts_the_grader_of_training():
 
 def test_a_named_checker_reads_the_format_that_the_prompt_asks_for():
     assert resolve(["task.params.take=last_tag"], "task.params.checker=exact").prompt.params["take"] == "last_tag"
+    own = ("task.params.checker=exact", "task.params.instruction=Box it.")
+    assert resolve(["task.params.take=last_tag"], *own) == resolve([], *own)
 
 
 @pytest.mark.parametrize(
