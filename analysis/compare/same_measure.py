@@ -39,6 +39,7 @@ from minrl.config.measurement import (
 )
 from minrl.core import keys
 from minrl.core.values import join_truncated
+from minrl.records.planned_results import is_resolved_key
 
 MEASURED_DIFFERENTLY = "measured differently"
 _MAX_PEER_RATIO = 1.25  # a factor between scores of one variant
@@ -61,8 +62,8 @@ def _have_one_evaluation(runs: ComparedRuns) -> bool:
     """Whether all results have the same problems, prompt, sampling and grader, however the runs were trained."""
     logged = read_logged_evaluations(runs.histories.runs)
     entries = (logged.get(run, {}).get(runs.evaluation or HEADLINE) for run in runs.changed_evaluation_settings)
-    results = {entry.key if entry is not None and entry.is_resolved else None for entry in entries}
-    return len(results) == 1 and None not in results
+    results = {"" if entry is None else entry.key for entry in entries}
+    return runs.has_standard_settings and len(results) == 1 and is_resolved_key(results.pop())
 
 
 def _find_evaluation_mismatch(runs: ComparedRuns) -> Condition | None:

@@ -26,14 +26,12 @@ class LoggedEvaluation(NamedTuple):
     settings: those that differ from the trial's. fingerprint: of these settings, their data and their problems.
     folder: the prefix of its tables in the store, if that is not the prefix of its metrics.
     result: the key of its result (`records.planned_results`), if that is not the fingerprint.
-    is_resolved: that key stands for all that was measured, and not only for `settings`.
     """
 
     settings: tuple[str, ...] = ()
     fingerprint: str = ""
     folder: str | None = None
     result: str = ""
-    is_resolved: bool = False
 
     @property
     def key(self) -> str:
@@ -49,7 +47,6 @@ def parse_logged_evaluations(text: str | None) -> dict[str, LoggedEvaluation]:
                 str(entry["fingerprint"]),
                 entry.get("folder"),
                 str(entry.get("result", "")),
-                bool(entry.get("is_resolved")),
             )
             for name, entry in json.loads(text or "{}").items()
         }

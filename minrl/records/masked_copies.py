@@ -7,7 +7,7 @@ from typing import cast
 import yaml
 
 from minrl.core.files import CHECKSUM_KEY
-from minrl.core.masking import find_secrets, mask_digest, mask_secrets
+from minrl.core.masking import find_secrets, mask_secrets
 from minrl.records.directory import (
     TrialIdentity,
     TrialRecord,
@@ -15,6 +15,7 @@ from minrl.records.directory import (
 )
 from minrl.records.environment import FIELDS_WITH_SETTINGS, TrialEnvironment
 from minrl.records.plan import Plan
+from minrl.records.planned_results import mask_result_key
 
 
 def read_masked_file(record: TrialRecord, file: Path) -> bytes:
@@ -58,8 +59,8 @@ def mask_plan(plan: Plan) -> Plan:
     for entry, original in zip(masked.get("trials", ()), plan.get("trials", ()), strict=True):
         entry.pop("evaluate", None)  # only the trial's folder is compared with this hash
         for digests in (entry.get("results", {}), entry.get("evaluations", {})):
-            for name, digest in digests.items():  # a result of an earlier release may have a hash of a secret
-                digests[name] = mask_digest(digest, plan["evaluations"][name]["settings"] if name else public)
+            for name, digest in digests.items():
+                digests[name] = mask_result_key(digest, plan["evaluations"][name]["settings"] if name else public)
         if entry.get("axes") != original.get("axes") and "directory" in entry:
             identity = TrialIdentity("", entry["variant"], entry["seed"], entry["trial_id"], entry["axes"])
             entry["directory"] = folders[original["directory"]] = identity.folder

@@ -11,14 +11,31 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Self
 
+from minrl.core.file_hashes import hash_json
 from minrl.core.file_versions import read_file_stamp
-from minrl.core.masking import MASK
+from minrl.core.masking import MASK, mask_digest, mask_secrets
 from minrl.records.directory import ENDS_DIR
 from minrl.records.plan import EMPTY_PLAN, PLAN_FILE, SUBMISSIONS_DIR, Plan, PlanEntry, read_intact_plan
 from minrl.records.upgrade import list_former_result_keys
 
+_KEY_PREFIX = "r-"
 HEADLINE = ""  # in place of a name: the evaluation whose metrics have no prefix
 NO_FOLDER = "hidden/"  # where readers look for the tables of a name whose own folder has a result that does not count
+
+
+def make_result_key(measured: Mapping[str, Any]) -> str:
+    """The key for all that an evaluation measures. It reveals no secret, and a new API key does not change it."""
+    return _KEY_PREFIX + hash_json(mask_secrets(measured))
+
+
+def is_resolved_key(key: str) -> bool:
+    """Whether it is from `make_result_key`. Earlier releases hashed only an evaluation's own settings, as text."""
+    return key.startswith(_KEY_PREFIX)
+
+
+def mask_result_key(key: str, settings: object) -> str:
+    """A key as it may leave the runs folder. That of an earlier release may be the hash of a secret in `settings`."""
+    return key if is_resolved_key(key) else mask_digest(key, settings)
 
 
 @dataclass(frozen=True)
@@ -43,10 +60,14 @@ class PlannedResults:
         return not self.is_complete and name not in self.keys
 
     def shows(self, name: str, key: str) -> bool:
-        """Whether a result counts that MLflow or an archive has under this name. Its key may be masked there."""
+        """Whether a result counts that MLflow or an archive has under this name.
+
+        Two keys of an earlier release cannot be compared if one is masked, because it was made from a secret.
+        """
         if name not in self.keys:
             return not self.is_complete
-        return key == self.keys[name] or (key.startswith(MASK) and not self.keys[name].startswith(MASK))
+        pair = (key, self.keys[name])
+        return key == self.keys[name] or (any(MASK in one for one in pair) and not any(map(is_resolved_key, pair)))
 
 
 def read_planned_results(trial: Path) -> PlannedResults:

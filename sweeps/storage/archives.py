@@ -106,9 +106,8 @@ def _write_trial_record(
         prefix = f"{keys.EVALUATIONS}/{name}/"
         named_rows = metric_rows.assign(key=names.str.removeprefix(prefix))[names.str.startswith(prefix)]
         settings = {"overrides": list(logged.settings), "fingerprint": logged.fingerprint, "key": logged.key}
-        value = {"evaluation": None} if logged.is_resolved else {}  # an archive has only its key
         for line in _build_metric_lines(named_rows):
-            write_final_metrics(record.evaluation_record(name), line, {**settings, **value})
+            write_final_metrics(record.evaluation_record(name), line, settings)
     write_checksums(record.path, record.permanent_files())
     record.write_status(_build_status(archived.row, trial, lines))
 

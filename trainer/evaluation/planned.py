@@ -11,8 +11,9 @@ from typing import Any, NamedTuple
 from minrl.config import TaskConfig
 from minrl.core.errors import ConfigError
 from minrl.core.file_hashes import hash_json
-from minrl.core.masking import MASK, find_secrets, mask_certain_secrets, mask_secrets
+from minrl.core.masking import mask_certain_secrets
 from minrl.records.evaluation import Evaluation, Grader, NamedEvaluation
+from minrl.records.planned_results import make_result_key
 from minrl.records.upgrade import upgrade_evaluation_settings
 from minrl.trainer.custom_code.task_loading import canonical_task_name, import_task_class
 from minrl.trainer.evaluation.named import override_evaluation, resolve_evaluation, unify_setting_names
@@ -28,7 +29,7 @@ class PlannedEvaluation(NamedEvaluation):
     """An evaluation that one trial is to get.
 
     key: that of its result. value: None if the trial's trainer has its own way to evaluate.
-    measured: the part of `value` that the key is made from.
+    measured: what the key is made from.
     former_key: the one that an earlier release gave the same evaluation, if that is known.
     """
 
@@ -57,14 +58,13 @@ def plan_evaluation_of_trial(named: NamedEvaluation, trial: Recipe) -> PlannedEv
     value = resolve_evaluation(trial.config, named.settings)
     value = replace(value, problems=replace(value.problems, left_out=named.left_out))
     measured = _describe_measurement(value, named, trial)
-    key = hash_json(mask_secrets(measured))  # it leaves the runs folder
     return PlannedEvaluation(
         named.name,
         named.settings,
         named.inputs,
         named.left_out,
         named.is_added,
-        key=f"{MASK}-{key}" if find_secrets(named.settings) else key,
+        key=make_result_key(measured),
         value=value,
         measured=measured,
     )
@@ -82,10 +82,10 @@ def adopt_stored_key(planned: PlannedEvaluation, trial: Recipe, stored: Collecti
 
 
 def _has_measured(result: KnownResult, planned: PlannedEvaluation, trial: Recipe) -> bool:
-    if planned.value is None:
-        return result.key == planned.former_key
     if result.measured is not None:
         return hash_json(result.measured) == hash_json(planned.measured)
+    if planned.value is None:
+        return result.key == planned.former_key
     # Only with the planned data, code and left-out problems do these settings give the result's key.
     candidates = (planned, replace(planned, settings=result.settings))
     former = next(

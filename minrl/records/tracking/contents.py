@@ -39,7 +39,7 @@ from minrl.records.directory import (
 )
 from minrl.records.environment import TrialEnvironment
 from minrl.records.owner import resolve_state
-from minrl.records.planned_results import HEADLINE, NO_FOLDER
+from minrl.records.planned_results import HEADLINE, NO_FOLDER, mask_result_key
 from minrl.records.reevaluation import (
     FINAL_EVAL_FILE,
     StoredResult,
@@ -257,9 +257,7 @@ def _describe_result(name: str, result: StoredResult, record: TrialRecord) -> di
     settings, fingerprint = result.asked.get("overrides", []), result.asked.get("fingerprint", "")
     described = {"settings": settings, "fingerprint": fingerprint and mask_digest(fingerprint, settings)}
     if result.key != fingerprint:
-        described["result"] = mask_digest(str(result.key), settings if name else record.read_config_dict())
-    if "evaluation" in result.asked:
-        described["is_resolved"] = True
+        described["result"] = mask_result_key(str(result.key), settings if name else record.read_config_dict())
     if result.prefix != keys.evaluation_key(name, ""):
         described["folder"] = result.prefix
     return described

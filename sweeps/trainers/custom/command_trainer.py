@@ -15,7 +15,7 @@ from minrl.core.masking import find_secrets, mask_certain_secrets, mask_secrets
 from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.records.evaluation import NamedEvaluation
 from minrl.records.log import LOG_FILE
-from minrl.records.planned_results import HEADLINE
+from minrl.records.planned_results import HEADLINE, make_result_key
 from minrl.records.repair import read_status_despite_loss
 from minrl.sweeps.grid.sweep_grid import SweepGrid
 from minrl.sweeps.trainers.custom.base import CustomTrainer
@@ -88,13 +88,14 @@ class CommandTrainer(CustomTrainer):
         if trial.config.program.evaluate is None:
             return []
         described = describe_evaluate_command(trial.config, variant)
-        key = hash_json(mask_certain_secrets(described))
-        return [PlannedEvaluation(HEADLINE, (), key=key, former_key=hash_json(described))]
+        measured = {"command": mask_certain_secrets(described)}
+        key = make_result_key(measured)
+        return [PlannedEvaluation(HEADLINE, (), key=key, measured=measured, former_key=hash_json(described))]
 
     def evaluate(self, attempt: Attempt, evaluation: PlannedEvaluation) -> Progress:
         from minrl.sweeps.trainers.custom.run import run_evaluate_command  # only here, because it needs pandas
 
-        return run_evaluate_command(attempt.config, TrialRecord(attempt.path), evaluation.key)
+        return run_evaluate_command(attempt.config, TrialRecord(attempt.path), evaluation)
 
 
 def _report_new_steps(statuses: Generator[TrialStatus], record: TrialRecord) -> Progress:

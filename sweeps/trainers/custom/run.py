@@ -46,6 +46,7 @@ from minrl.sweeps.trainers.custom.named_files import NamedFiles, StandInError
 from minrl.sweeps.trainers.custom.placeholders import RESULTS, split_command_without_outputs
 from minrl.sweeps.trainers.custom.process import RunningCommand, start_trial_command, wait_for_previous_attempt
 from minrl.sweeps.trainers.custom.results import read_evaluation_results, write_evaluation_results
+from minrl.trainer.evaluation.planned import PlannedEvaluation
 from minrl.trainer.recording.environment import collect_environment
 from minrl.trainer.trial.early_stopping import EarlyStop, find_early_stop
 
@@ -112,8 +113,8 @@ def run_custom_trainer(
             yield from _restart_from_scratch(config, record, stdout_file, tracking, report_phase)
 
 
-def run_evaluate_command(config: TrialConfig, record: TrialRecord, key: str) -> Generator[None]:
-    """Runs `evaluate` for a finished trial, and stores its result under `key`. A failure changes no other result."""
+def run_evaluate_command(config: TrialConfig, record: TrialRecord, evaluation: PlannedEvaluation) -> Generator[None]:
+    """Runs `evaluate` for a finished trial, and stores its result. A failure changes no other result."""
     path, scratch = record.path, record.path / NEW_RESULTS_DIR
     with record_system_metrics(path, config.resources.gpus > 0):
         wait_for_previous_attempt(path)
@@ -125,14 +126,15 @@ def run_evaluate_command(config: TrialConfig, record: TrialRecord, key: str) -> 
     status = record.status()
     assert status is not None
     metrics, solved = read_evaluation_results(scratch)
-    folder = choose_result_folder(record, HEADLINE, key)
+    folder = choose_result_folder(record, HEADLINE, evaluation.key)
     move_aside(path, [folder.path / RESULTS], "these results of `evaluate` were incomplete")
     folder.path.mkdir(parents=True, exist_ok=True)
     scratch.replace(folder.path / RESULTS)
     settings = _select_evaluate_settings(config.program)
     if settings != _select_evaluate_settings(record.config().program):
         (path / MIRROR_FILE).unlink(missing_ok=True)  # the parameters of a run in MLflow cannot change
-    request = {"name": HEADLINE, "key": key, "settings": mask_certain_secrets(settings)}
+    request = {"name": HEADLINE, "key": evaluation.key, "evaluation": evaluation.measured}
+    request["settings"] = mask_certain_secrets(settings)
     write_evaluation_results(folder, status.step, metrics, solved, request)
 
 
