@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from minrl.core.file_hashes import hash_json
 from minrl.core.file_versions import read_file_stamp
