@@ -164,6 +164,20 @@ def test_the_time_counts_each_response_of_a_benchmark(sweep, monkeypatch):
     assert many - without == pytest.approx(2 * (few - without))
 
 
+def test_the_forecast_for_gpus_counts_a_benchmark(minrl, write_spec, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_rows(tmp_path / "train.jsonl", make_sums(range(3000)))
+    write_rows(tmp_path / "second.jsonl", make_sums(range(5000, 6000)))
+    overrides = ["task=math", "task.clean=false", "task.params.train=train.jsonl", "trainer.steps=2"]
+    hours = []
+    for evaluations in (None, {"second": ["second.jsonl", "evaluation.final_k=256"]}):
+        spec = write_spec(scale="one_gpu", overrides=overrides, evaluations=evaluations)
+        exit_code, printed = minrl("sweep", str(spec), "--dry-run", "--machine", "1xH100")
+        assert exit_code == 0, printed
+        hours.append(float(re.search(r"\(([\d.]+) expected\)", printed)[1]))
+    assert hours[1] > 1.5 * hours[0]
+
+
 @pytest.mark.long
 @pytest.mark.usefixtures("store_of_runs")
 def test_responses_are_saved_for_the_same_problems_and_reach_every_view(sweep, minrl, write_spec, trained_here):
