@@ -382,7 +382,7 @@ class TrialRecord:
         return [file for folder in STEP_DIRS for file in sorted((self.path / folder).glob("step_*"))]
 
     def final_files(self) -> list[Path]:
-        """The files that show which problems the final evaluation solved."""
+        """The files that show which problems the final evaluation solved, and its saved responses."""
         return [file for folder in RESULT_FOLDERS for file in sorted((self.path / folder).glob("step_*"))]
 
     def evaluation_record(self, label: str) -> TrialRecord:

@@ -103,7 +103,7 @@ def test_a_resumed_trial_has_the_same_average(
     torch.testing.assert_close(
         weights(resumed, AVERAGED_POLICY_DIR), weights(undisturbed, AVERAGED_POLICY_DIR), rtol=0, atol=0
     )
-    assert [file.name for file in resumed.final_files()] == ["step_3.parquet"] * 2
+    assert [file.name for file in resumed.final_files()] == ["step_3.parquet"] * 3
 
 
 def test_a_stopped_trial_averages_the_steps_that_it_took(train: Train, tmp_path: Path) -> None:

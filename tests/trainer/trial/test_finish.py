@@ -40,7 +40,7 @@ def test_final_evaluation_samples_the_same_as_a_named_one(
     assert len(record.metric_lines()) == 4, "the metrics of training stay apart"
     solved = [file.read_bytes() for file in record.final_files()]
     assert at_once["averaged/all/problems"] == 10
-    assert len(set(solved)) == 2, "the averaged weights give other responses"
+    assert len(set(solved[:2])) == 2, "the averaged weights give other responses"
     assert find_scored_weights(path, choose_measure(at_once).find_key(at_once)) == path / "policies" / "averaged"
 
     (tmp_path / "runs" / ".bases").symlink_to(bases_dir)

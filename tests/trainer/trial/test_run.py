@@ -578,7 +578,7 @@ def test_tuning_evaluates_on_training_problems_that_it_leaves_out(
     assert trained <= train
     assert train.isdisjoint(heldout)
     during_training, final = list(record.path.glob("eval/step_*.parquet")), record.final_files()
-    assert (len(during_training), len(final)) == (3, 2)
+    assert (len(during_training), len(final)) == (3, 3)
     for file in (*during_training, *final):
         evaluated = set(pq.read_table(file)["problem_id"].to_pylist())
         assert evaluated
