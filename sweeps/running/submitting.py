@@ -147,7 +147,7 @@ def build_submission_record(
         submitted[trial.directory] = SubmittedTrial(
             base=trial.base,
             base_seed=trial.config.model.base_seed,
-            forks=(trial.forks.own, trial.forks.by_label),
+            forks=trial.forks.to_stored(),
             code=hash_code(trial.code, spec.folder),
             inputs=inputs_by_cell[key],
             gpus=gpus[identity.trial_id],
