@@ -177,7 +177,7 @@ def _read_settings(content: Mapping[str, Any], until: int | None = None) -> _Set
         name = key.removeprefix(_COMMAND_VALUES)
         value = parse_scalar(value) if name != key else value
         if key == _STEPS:
-            length[name] = value if until is None else min(value, until)
+            length[name] = value if until is None else min(flat[key], until)
         elif name != key and is_training_length(name):
             length[name] = value
         elif not matches_any_glob(key, ignored) and not (isinstance(value, str) and is_masked(value, name)):
