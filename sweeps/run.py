@@ -23,7 +23,7 @@ def submit(submission: Submission, runner: Runner) -> int:
     Raises `ConfigError` before anything is written if something is wrong with the sweep, the machine or the store.
     """
     submission, console = runner.accept(submission), runner.console
-    if submission.options.follows:
+    if submission.options.follows and not runner.is_dry_run:
         return _follow(submission, runner)
 
     sweep = _plan(submission, runner)  # 1. expand: what should exist. 2. match: what of it exists already

@@ -1,4 +1,4 @@
-"""Step 1 of a sweep: turns its file into the trials that should exist, with their settings and copies of code."""
+"""Step 1 of `submit`: turns its file into the trials that should exist, with their settings and copies of code."""
 
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress

@@ -10,12 +10,13 @@ from pathlib import Path
 from minrl.core.commands import format_cli_command
 from minrl.core.errors import SyncError
 from minrl.core.garbage import freeze_imports
+from minrl.core.keys import EVALUATIONS
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.signals import StopSignalHandler
 from minrl.core.terminal import escape_unprintable, open_console
-from minrl.records.directory import TrialRecord, TrialStatus
+from minrl.records.directory import MetricLine, TrialRecord, TrialStatus
 from minrl.records.owner import lock_trial_dir
-from minrl.records.reevaluation import read_all_metric_lines
+from minrl.records.reevaluation import read_all_metric_lines, read_final_metric_lines
 from minrl.records.repair import repair_trial_record
 from minrl.records.source import TrialSource, write_trial_source
 from minrl.records.submissions import SubmissionRecord
@@ -82,7 +83,7 @@ class OwnProcessRunner(Runner):
         if sweep.to_run:
             self._evaluate(sweep, trial, stored)
         print("already ", end="")
-        _print_summary(status, stored, sweep.runs_dir)
+        _print_summary(status, stored, sweep.runs_dir, evaluation=next(iter(sweep.spec.evaluations), None))
         return 0
 
     def _evaluate(self, sweep: PlannedSweep, trial: PlannedTrial, stored: TrialRecord) -> None:
@@ -176,17 +177,31 @@ def _print_new_warnings(lines: Iterable[str], warned: set[str]) -> None:
             print(f"warning: {line}", file=sys.stderr, flush=True)
 
 
-def _print_summary(status: TrialStatus, record: TrialRecord, runs_dir: Path) -> None:
-    """Prints how the trial ended, where it is, its results, and what to do next."""
+def _print_summary(status: TrialStatus, record: TrialRecord, runs_dir: Path, evaluation: str | None = None) -> None:
+    """Prints how the trial ended, where it is, its results, and what to do next.
 
+    evaluation: the named one to show in place of the final one.
+    """
     done = status.state in ("done", "stopped")  # both leave a model
     path = record.path / "policy" if done else record.path
     print(f"{status.state}{f' ({status.reason})' if status.reason else ''}: {path}")
     with warn_on_error("the summary"):
-        for line in format_trial_summary(read_all_metric_lines(record), status.steps if status.state.final else None):
+        lines = read_all_metric_lines(record) if evaluation is None else _read_lines_as_final(record, evaluation)
+        for line in format_trial_summary(lines, status.steps if status.state.final else None):
             print(line)
     if done:
         print("next:", format_cli_command(f"evaluate {shlex.quote(str(record.path))} --show 4", runs_dir))
+
+
+def _read_lines_as_final(record: TrialRecord, evaluation: str) -> list[MetricLine]:
+    """The metrics of training, and those of a named evaluation under the keys of the final one."""
+    prefix, lines = f"{EVALUATIONS}/{evaluation}/", list(record.metric_lines())
+    for line in read_final_metric_lines(record):
+        if metrics := {
+            key.removeprefix(prefix): value for key, value in line.metrics.items() if key.startswith(prefix)
+        }:
+            lines.append(MetricLine(line.step, line.timestamp_ms, metrics))
+    return lines
 
 
 def _describe_resume(record: TrialRecord) -> str | None:

@@ -1,12 +1,14 @@
-"""The `Runner`: all that differs between the ways to start. `sweeps.run.submit` calls its methods in this order.
+"""The `Runner`: all that differs between the ways to start.
 
-| Command                       | Runner                                  | Who runs the jobs                        |
-|-------------------------------|-----------------------------------------|------------------------------------------|
-| `sweep`, `reevaluate`, `tune` | `ray_tune.runner.RayTuneRunner`         | Ray Tune, here or on a Ray cluster       |
-| `work`                        | `running.workers.runner.WorkerRunner`   | this process, next to other workers      |
-| `submit --slurm`              | `slurm.runner.SlurmRunner`              | Slurm's jobs, which follow with the above |
-| `train`                       | `running.own_process.OwnProcessRunner`  | this process                             |
-| `sweep --dry-run`             | `minrl.api.dry_run.DryRunner`           | nobody                                   |
+`sweeps.run.submit` calls its methods from top to bottom.
+
+| Command                       | Runner                                 | Who runs the jobs                   |
+|-------------------------------|----------------------------------------|-------------------------------------|
+| `sweep`, `reevaluate`, `tune` | `ray_tune.runner.RayTuneRunner`        | Ray Tune, here or on a Ray cluster  |
+| `work`                        | `running.workers.runner.WorkerRunner`  | this process, next to other workers |
+| `submit --slurm`              | `slurm.runner.SlurmRunner`             | Slurm's jobs, with one of the above |
+| `train`                       | `running.own_process.OwnProcessRunner` | this process                        |
+| `sweep --dry-run`             | `minrl.api.dry_run.DryRunner`          | nobody                              |
 """
 
 from abc import ABC, abstractmethod

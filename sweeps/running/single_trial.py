@@ -164,5 +164,5 @@ def _name_edited_evaluation(sweep: PlannedSweep, trial: PlannedTrial, folder: Pa
     values = flatten_config(trial.config)
     settings = tuple(format_override(key, values[key]) for key in edited)
     name = name_evaluation((), settings)
-    note = f"the edit of {', '.join(edited)} is the evaluation {name}; the planned one stays"
+    note = f"the edit of {', '.join(edited)} is the evaluation {name}, shown below; the earlier one is kept"
     return replace(sweep, spec=replace(sweep.spec, evaluations={name: settings}, edit_notes=(note,)))

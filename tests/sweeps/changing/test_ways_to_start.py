@@ -41,3 +41,11 @@ def test_a_late_worker_records_a_submission_only_if_it_changes_the_study(study, 
         file.write("tags: {team: blue}\n")
     by_worker(study)
     assert read_submissions(study.sweep_dir)[0].plan["tags"] == {"team": "blue"}
+
+
+def test_a_dry_run_of_a_job_trains_nothing(study):
+    study.once(lambda: study.minrl("stop", "week"))
+    study.submit(codes=(143,))
+    num_steps = len(study.steps_taken)
+    assert "nothing was written" in by_sweep(study, "--follow", "week", "--dry-run")
+    assert len(study.steps_taken) == num_steps

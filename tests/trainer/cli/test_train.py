@@ -79,6 +79,7 @@ def test_a_run_shows_its_steps_and_leaves_a_policy_that_can_be_evaluated(
 
     edited = minrl("train", "algorithm=grpo", *quick, "evaluation.final_k=3")
     assert "the edit of evaluation.final_k is the evaluation k-3" in edited.stdout, edited.stderr
+    assert "3 responses each" in edited.stdout
     assert only_trial(tmp_path).status() == status
     assert any(key.endswith("k-3/final/all/average_at_3") for key in client.get_run(mirrored.info.run_id).data.metrics)
 
