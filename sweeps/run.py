@@ -8,6 +8,8 @@ Every command calls `submit`, and chooses only the `Runner` (`running.runner` li
 exist, what is kept or what the user must be warned of belongs into one of these steps, and never into a runner.
 """
 
+from contextlib import ExitStack
+
 from minrl.sweeps.running.following import end_needless_job
 from minrl.sweeps.running.plan_report import build_plan_report, print_plan_warnings
 from minrl.sweeps.running.planned_sweep import PlannedSweep
@@ -35,7 +37,8 @@ def submit(submission: Submission, runner: Runner) -> int:
     if runner.is_dry_run:
         runner.print_forecast(sweep)
         return 0
-    with runner.start(sweep):
+    with ExitStack() as held:
+        runner.start(sweep, held)
         with runner.take_turn(sweep) as turn:
             sweep, record = record_submission(sweep, runner.options, report, runner.shared, turn, console)  # 5. record
         return runner.run(sweep, record)
@@ -61,7 +64,8 @@ def _follow(submission: Submission, runner: Runner) -> int:
         return 0
     sweep = plan_sweep(submission, missing=[])
     runner.check_machines(sweep)
-    with runner.start(sweep):
+    with ExitStack() as held:
+        runner.start(sweep, held)
         if end_needless_job(runner.shared, runner.console):  # `minrl stop` may have come while it waited
             return 0
         return runner.run(sweep, record)

@@ -46,17 +46,16 @@ class RayTuneRunner(Runner):
         super().check_machines(sweep)
         check_nodes(sweep, self.options, self.console)
 
-    @contextmanager
-    def start(self, sweep: PlannedSweep) -> Iterator[None]:
+    def start(self, sweep: PlannedSweep, held: ExitStack) -> None:
         options, shared, console = self.options, self.shared, self.console
-        with handle_stop(sweep, options, console) as self.stop, ExitStack() as self._held:
-            if options.follows:
-                wait_for_sweep_lock(partial(lock_sweep, shared.path, is_driver=True), shared, self._held, console)
-                self._held.enter_context(self.stop.fresh_stop_file())
-                wait_for_orphaned_trials(partial(read_ledger, shared.path), console)
-            else:
-                self._held.enter_context(start_ray_and_check_mlflow(sweep, options, shared, self.stop, console))
-            yield
+        self.stop = held.enter_context(handle_stop(sweep, options, console))
+        self._held = held.enter_context(ExitStack())
+        if options.follows:
+            wait_for_sweep_lock(partial(lock_sweep, shared.path, is_driver=True), shared, self._held, console)
+            self._held.enter_context(self.stop.fresh_stop_file())
+            wait_for_orphaned_trials(partial(read_ledger, shared.path), console)
+        else:
+            self._held.enter_context(start_ray_and_check_mlflow(sweep, options, shared, self.stop, console))
 
     @contextmanager
     def take_turn(self, sweep: PlannedSweep) -> Iterator[Turn]:

@@ -12,7 +12,7 @@
 """
 
 from abc import ABC, abstractmethod
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, ExitStack
 
 from rich.console import Console
 
@@ -65,9 +65,8 @@ class Runner(ABC):
     def print_forecast(self, sweep: PlannedSweep) -> None:  # noqa: B027
         """In a dry run: prints what running the trials would take."""
 
-    def start(self, sweep: PlannedSweep) -> AbstractContextManager[object]:
-        """Holds all that the jobs need, such as Ray and MLflow's store. If that fails, nothing is recorded."""
-        return nullcontext()
+    def start(self, sweep: PlannedSweep, held: ExitStack) -> None:  # noqa: B027
+        """Adds to `held` what the jobs need, such as Ray and locks. If that fails, nothing is recorded."""
 
     @abstractmethod
     def take_turn(self, sweep: PlannedSweep) -> AbstractContextManager[Turn]:
@@ -79,5 +78,5 @@ class Runner(ABC):
 
     @property
     def stop_exit_code(self) -> int:
-        """The command's exit code if a signal has ended the block of `start`."""
+        """The command's exit code if a signal has ended `submit` early."""
         return (self.stop and self.stop.exit_code) or 0

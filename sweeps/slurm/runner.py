@@ -6,7 +6,7 @@ import shlex
 import shutil
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -112,13 +112,11 @@ class SlurmRunner(Runner):
         for line in ("", *command, "", *self._script.text.splitlines()):
             self.console.out(escape_unprintable(line), highlight=False)
 
-    @contextmanager
-    def start(self, sweep: PlannedSweep) -> Iterator[None]:
+    def start(self, sweep: PlannedSweep, held: ExitStack) -> None:
         _reject_other_driver(self.shared)
         check_mlflow_store(self.options, self.console)
         estimate_needs(sweep.to_run).download()  # jobs may have no network, and hold a GPU
-        with ExitStack() as self._held:
-            yield
+        self._held = held
 
     def take_turn(self, sweep: PlannedSweep) -> AbstractContextManager[Turn]:
         """The turn lasts until the jobs are queued, so that two submissions do not both queue them."""

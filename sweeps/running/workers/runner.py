@@ -42,20 +42,23 @@ class WorkerRunner(Runner):
     def check_machines(self, sweep: PlannedSweep) -> None:
         check_machine(sweep, replace(self.options, concurrency=1), self.console)  # one trial at a time
 
-    @contextmanager
-    def start(self, sweep: PlannedSweep) -> Iterator[None]:
+    def start(self, sweep: PlannedSweep, held: ExitStack) -> None:
         shared, console = self.shared, self.console
+        held.enter_context(self._allow_late_signal())
+        if self.options.follows:
+            wait_for_sweep_lock(partial(lock_sweep_shared, shared.path), shared, held, console)
+        else:
+            held.enter_context(lock_sweep_shared(shared.path))
+        held.enter_context(shared.keep_refreshed())
+        self._log = held.enter_context(open_display(SWEEP_LOG, partial(save_output, shared, console)))
+        check_mlflow_store(self.options, console)
+
+    @contextmanager
+    def _allow_late_signal(self) -> Iterator[None]:
+        """One that comes after the last trial only ends the block."""
         try:
-            with ExitStack() as stack:
-                if self.options.follows:
-                    wait_for_sweep_lock(partial(lock_sweep_shared, shared.path), shared, stack, console)
-                else:
-                    stack.enter_context(lock_sweep_shared(shared.path))
-                stack.enter_context(shared.keep_refreshed())
-                self._log = stack.enter_context(open_display(SWEEP_LOG, partial(save_output, shared, console)))
-                check_mlflow_store(self.options, console)
-                yield
-        except KeyboardInterrupt:  # a signal after the last trial
+            yield
+        except KeyboardInterrupt:
             if self.stop is None or self.stop.exit_code is None:
                 raise
 
