@@ -14,5 +14,6 @@ def test_a_sweep_continues_on_the_code_of_a_stored_submission(tmp_path, monkeypa
     study.ideas = {"first": 8, "second": 9}
     study.submit("--keep-code", "--allow-code", "ideas.py")
     newest, stored = read_submissions(study.sweep_dir)
-    assert (newest.plan["id"], newest.entries) == (stored.plan["id"], stored.entries)
+    entries = {name: {"results": {}, **entry} for name, entry in stored.entries.items()}
+    assert (newest.plan["id"], newest.entries) == (stored.plan["id"], entries)
     assert {value for value, *_ in study.finished} == {1, 2}
