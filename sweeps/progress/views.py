@@ -335,8 +335,9 @@ def _strip_progress(activity: str) -> str:
 def _describe_evaluated_trial(row: TrialRow, names: Sequence[str]) -> str:
     """The results of these named evaluations. That of the training has not changed."""
     measure = choose_measure(row.metrics)
-    scores = {**measure_named_scores([row], measure), MAIN_RESULT: {row.label: row.score}}
-    results = [f"{name} {measure.format(scores.get(name, {}).get(row.label))}".strip() for name in names]
+    scores = {name: by_label.get(row.label) for name, by_label in measure_named_scores([row], measure).items()}
+    scores[MAIN_RESULT] = row.score
+    results = [f"{name} {measure.format(scores.get(name))}".strip() for name in names]
     return f"{row.name}: evaluated, {', '.join(results)}"
 
 
