@@ -13,6 +13,7 @@ from minrl.analysis.measures.evaluation_settings import is_training_length
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.runs.axis_rules import is_learning_rate, is_tunable_setting
 from minrl.analysis.runs.comparability import IGNORED_SETTINGS
+from minrl.analysis.runs.contents import are_standard_settings, name_setting_column
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.stores.history import matches_any_glob
 from minrl.config.compose import flatten_config_dict
@@ -24,7 +25,6 @@ from minrl.records.plan import Plan, make_cell_key, read_cell_settings
 from minrl.records.tried import TriedCell, TriedTrial, hash_inputs
 
 Values = tuple[tuple[str, Any], ...]  # settings, named as an axis would be
-_COMMAND_VALUES = "program.values."
 _STEPS = "trainer.steps"
 
 
@@ -174,7 +174,7 @@ def _read_settings(content: Mapping[str, Any], until: int | None = None) -> _Set
     values, length = {}, {}
     flat: dict[str, Any] = flatten_config_dict(upgrade_settings(content))
     for key, value in flat.items():
-        name = key.removeprefix(_COMMAND_VALUES)
+        name = name_setting_column(key)
         value = parse_scalar(value) if name != key else value
         if key == _STEPS:
             length[name] = value if until is None else min(flat[key], until)
@@ -182,7 +182,7 @@ def _read_settings(content: Mapping[str, Any], until: int | None = None) -> _Set
             length[name] = value
         elif not matches_any_glob(key, ignored) and not (isinstance(value, str) and is_masked(value, name)):
             values[name] = value
-    return _Settings(values, tuple(sorted(length.items())), bool(flat.get("program.command")))
+    return _Settings(values, tuple(sorted(length.items())), not are_standard_settings(flat))
 
 
 def _list_differences(first: _Settings, second: _Settings) -> list[str]:

@@ -10,12 +10,11 @@ from minrl.analysis.measures.evaluation_settings import may_affect_score
 from minrl.analysis.measures.held_out_names import find_held_out_set
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import format_setting_column
-from minrl.analysis.runs.contents import PROGRAM_SETTINGS
+from minrl.analysis.runs.contents import is_standard_setting
 from minrl.analysis.runs.evaluations import read_logged_evaluations
 from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS
 from minrl.analysis.runs.problems import PROBLEMS_TABLE
 from minrl.analysis.runs.step_tables import collect_step_tables
-from minrl.analysis.runs.stores.history import matches_any_glob
 from minrl.config.compose import override_key
 from minrl.config.measurement import NOT_SET, SettingRole, classify_setting
 from minrl.config.schema import operational_settings
@@ -121,7 +120,8 @@ def _describes_evaluation(name: str) -> bool:
     """Whether another tool's setting describes the evaluation. Settings that minrl adds when pooling do not count."""
     return (
         name not in NON_CONFIG_COLUMNS
-        and not matches_any_glob(name, ("evaluation.*", PROGRAM_SETTINGS))
+        and is_standard_setting(name)
+        and not name.startswith("evaluation.")
         and may_affect_score(name)
     )
 

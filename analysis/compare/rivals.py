@@ -14,6 +14,7 @@ from minrl.analysis.measures.headlines import infer_better_direction
 from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.axis_rules import MEAN
+from minrl.analysis.runs.contents import name_setting_column
 from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.statistics.best_of import estimate_luck
 from minrl.analysis.statistics.means import MIN_UNITS, TIE_TOLERANCE, Array, as_float
@@ -81,7 +82,7 @@ def find_removed_values(runs: Runs, chosen: Collection[SelectedRun], best_axes: 
         return []
     fixed = {*runs.held, *runs.labelled_axes, *runs.cached(find_averaged_axes, lambda: find_averaged_axes(runs))}
     fixed |= {axis for axis, rule in runs.axis_rules.items() if rule == MEAN}
-    fixed = {name.removeprefix("program.values.") for name in fixed - set(best_axes)}
+    fixed = {name_setting_column(name) for name in fixed - set(best_axes)}
     by_values: dict[Values, dict[str, list[FormerCell]]] = {}
     for run in chosen:
         for cell in former.get(run.run_id, ()):

@@ -12,9 +12,8 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
-PROGRAM_SETTINGS = "program.*"
 PROGRAM_KEY = "program.command"  # if runs differ in it, their other settings cannot be compared
-_FOLDER_KEY = "program.folder"
+_FOLDER_KEY, _VALUES_PREFIX = "program.folder", "program.values."
 
 
 def find_standard_runs(table: pd.DataFrame) -> npt.NDArray[np.bool_]:
@@ -24,7 +23,22 @@ def find_standard_runs(table: pd.DataFrame) -> npt.NDArray[np.bool_]:
 
 def list_setting_columns(name: str) -> tuple[str, ...]:
     """The columns that may have the setting which a sweep file calls `name`."""
-    return name, f"program.values.{name}"
+    return name, _VALUES_PREFIX + name
+
+
+def name_setting_column(column: str) -> str:
+    """The name that a sweep file has for this setting."""
+    return column.removeprefix(_VALUES_PREFIX)
+
+
+def are_standard_settings(settings: Mapping[str, Any]) -> bool:
+    """Like `find_standard_runs`, for the flattened settings of one trial."""
+    return settings.get(PROGRAM_KEY) is None
+
+
+def is_standard_setting(column: str) -> bool:
+    """Whether this column has a setting of the schema, and not a program or one of its values."""
+    return not column.startswith("program.")
 
 
 def strip_table_paths(table: pd.DataFrame) -> pd.DataFrame:

@@ -12,7 +12,7 @@ from functools import cache
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import IGNORED_SETTINGS
-from minrl.analysis.runs.contents import PROGRAM_KEY
+from minrl.analysis.runs.contents import find_standard_runs
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.method_settings import format_variant_line, list_known_methods, read_method_settings
 from minrl.analysis.runs.settings import get_settings_by_variant, select_studied_settings
@@ -172,10 +172,11 @@ def _read_variant_settings(runs: Runs) -> dict[str, SettingTexts | None]:
     ignored = (*list_tuned_settings(runs.pooled_from or (runs,)), *_CONSEQUENCES)
     studied = [key for key in select_studied_settings(runs).index if key not in ignored]
     kept = table.loc[[*studied, *(axis for axis in runs.axes if axis in table.index)]]
+    without_settings = set(runs.runs["variant"][~find_standard_runs(runs.runs)])
     by_variant: dict[str, SettingTexts | None] = {}
     for variant in runs.variants:
         texts = dict(zip(map(str, kept.index), map(str, kept[variant]), strict=True))
-        is_own = texts.get(PROGRAM_KEY, _NULL) == _NULL and texts["algorithm.sign"] != _NULL
+        is_own = variant not in without_settings and texts["algorithm.sign"] != _NULL
         by_variant[variant] = _get_algorithm_defaults() | texts if is_own else None
     return by_variant
 

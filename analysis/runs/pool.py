@@ -21,11 +21,11 @@ from pandas.api.types import union_categoricals
 from minrl.analysis.runs import (
     Runs,
 )
-from minrl.analysis.runs.contents import PROGRAM_SETTINGS
+from minrl.analysis.runs.contents import is_standard_setting
 from minrl.analysis.runs.declarations import merge_declarations
 from minrl.analysis.runs.frames import build_metric_table, format_grid_cells, format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED, renumber_bases
-from minrl.analysis.runs.stores.history import MetricHistory, matches_any_glob
+from minrl.analysis.runs.stores.history import MetricHistory
 from minrl.config import default_settings
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -48,7 +48,6 @@ _IDENTITY_COLUMNS = (
 
 _MACHINE_COLUMNS = ("hardware", keys.PARAM_BASE_WEIGHTS)  # older versions do not record the latter
 _STEPS_KEY = "trainer.steps"
-_SETTINGS_OF_ANY_TRIAL = (PROGRAM_SETTINGS, "resources.*")
 
 
 def pool_sweeps(sources: Sequence[Runs], accept: bool = False) -> Runs:
@@ -212,7 +211,7 @@ def _select_pairing_defaults(source: Runs, default: Mapping[str, Any], axes: tup
     added = {
         name: value
         for name, value in default.items()
-        if name in (BASE_SEED, *axes) or matches_any_glob(name, _SETTINGS_OF_ANY_TRIAL)
+        if name in (BASE_SEED, *axes) or name.startswith("resources.") or not is_standard_setting(name)
     }
     if _STEPS_KEY in default:
         added[_STEPS_KEY] = source.metrics["step"].max()

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import pandas as pd
 
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.contents import PROGRAM_KEY
+from minrl.analysis.runs.contents import find_standard_runs
 from minrl.core import keys
 from minrl.core.seeds import format_seed_ranges as format_seed_ranges
 
@@ -150,9 +150,10 @@ class _BaseRecord(NamedTuple):
 
 
 def _read_base_records(runs: Runs) -> Iterator[_BaseRecord]:
-    names = (BASE_SEED, keys.PARAM_BASE_WEIGHTS, "hardware", "model.path", PROGRAM_KEY)
-    for seed, weights, hardware, *external in zip(*map(runs.read_column, names), strict=True):
-        has_processor = hardware is not None and all(value is None for value in external)
+    names = (BASE_SEED, keys.PARAM_BASE_WEIGHTS, "hardware", "model.path")
+    rows = zip(*map(runs.read_column, names), find_standard_runs(runs.runs), strict=True)
+    for seed, weights, hardware, model, is_standard in rows:
+        has_processor = hardware is not None and model is None and is_standard
         # The number of cores does not matter, because base models are trained with their own number of threads.
         processor = re.sub(r"^\d+ cores of ", "", hardware) if has_processor else None
         yield _BaseRecord(seed, None if weights is None else str(weights), processor)

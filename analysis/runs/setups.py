@@ -10,12 +10,10 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.columns import read_columns
-from minrl.analysis.runs.contents import PROGRAM_KEY
-from minrl.config.run_names import RunDescription, build_run_description, format_run_descriptions
+from minrl.config.run_names import DESCRIBED_PREFIXES, RunDescription, build_run_description, format_run_descriptions
 from minrl.core import keys
 
 SETUP_COLUMNS = ("model", "task", "heldout")
-_SETUP_PREFIXES = ("model.", "task.", "evaluation.", PROGRAM_KEY)  # settings that describe the model and the task
 
 
 def add_setup_columns(table: pd.DataFrame) -> pd.DataFrame:
@@ -25,7 +23,7 @@ def add_setup_columns(table: pd.DataFrame) -> pd.DataFrame:
     one in its configuration, or NaN.
     """
     values = read_columns(table)
-    settings = {name: column for name, column in values.items() if str(name).startswith(_SETUP_PREFIXES)}
+    settings = {name: column for name, column in values.items() if str(name).startswith(DESCRIBED_PREFIXES)}
     rows = list(zip(values.get("heldout", [None] * len(table)), *settings.values(), strict=True))
     by_row = {
         row: build_run_description(dict(zip(settings, row[1:], strict=True)), _int_or_none(row[0]))

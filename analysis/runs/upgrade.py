@@ -17,7 +17,7 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.columns import read_columns
-from minrl.analysis.runs.contents import PROGRAM_KEY
+from minrl.analysis.runs.contents import find_standard_runs
 from minrl.analysis.runs.default_rewards import REWARD_COLUMN, list_default_rewards
 from minrl.analysis.runs.evaluations import (
     HEADLINE,
@@ -233,11 +233,11 @@ def _find_training_versions(runs: Runs) -> dict[str, TrainingVersion]:
 
     # Runs do not record with which rules they played episodes. These matter only if they had any.
     episodes: TrialEnvironment = {} if keys.EPISODE_TURNS in runs.all_keys else {"episode_version": None}
-    names = ("run_id", PROGRAM_KEY, "code_hash", ORIGIN, REPLACED_REWARDS)
-    rows = zip(*map(runs.read_column, names), strict=True)
+    names = ("run_id", "code_hash", ORIGIN, REPLACED_REWARDS)
+    rows = zip(*map(runs.read_column, names), find_standard_runs(runs.runs), strict=True)
     versions = {}
-    for row, (run, command, label, origin, has_replaced_rewards) in enumerate(rows):
-        if command is not None or label is None:
+    for row, (run, label, origin, has_replaced_rewards, is_standard) in enumerate(rows):
+        if not is_standard or label is None:
             continue
         outdated = find_outdated_reason({"code_hash": label, "origin": origin, **episodes}, partial(read_settings, row))
         if has_replaced_rewards:

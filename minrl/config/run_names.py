@@ -19,6 +19,8 @@ _EVAL_KEY, _MIX_KEY = "task.params.eval", "task.params.mix"
 _SHAPE_KEYS = ("model.hidden_size", "model.intermediate_size", "model.num_layers")
 _FAMILIES = {"qwen2": "Qwen2", "llama": "Llama"}
 
+DESCRIBED_PREFIXES = ("model.", "task.", "evaluation.", "program.command")  # what `build_run_description` reads
+
 
 @dataclass(frozen=True, order=True)
 class RunDescription:

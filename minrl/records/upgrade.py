@@ -27,6 +27,9 @@ _BEFORE_EXACT_LORA = (
 )
 _SINCE_EXACT_LORA = ("f7b3049c5d1e82a6", "92c5e7a1b04d6f38", "5b92e7a1c4d8f036", "c84a2f61e09b57d3")
 
+# Checkpoints name the classes in a step function's state by the modules that they had then.
+MOVED_MODULES = {"minrl.trainer.rollout": "minrl.core.rollout"}
+
 # Up to 0.8, `minrl reevaluate` replaced the planned evaluation, and kept its metrics and folders under this prefix.
 REPLACED_PREFIX = "planned_"
 REPLACED_FOLDERS = tuple(REPLACED_PREFIX + folder for folder in keys.FINAL_FOLDERS)

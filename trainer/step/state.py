@@ -14,6 +14,7 @@ import torch
 from torch import Tensor
 
 from minrl.core.errors import ConfigError
+from minrl.records.upgrade import MOVED_MODULES
 from minrl.trainer.custom_code.dependencies import find_custom_module_files, loaded_custom_modules
 from minrl.trainer.engines.sharded_checkpoints import STEP_STATE_KEY
 from minrl.trainer.step.components import TrialComponents
@@ -115,6 +116,7 @@ class _StepStateUnpickler(pickle.Unpickler):
         return self._loaded[index]
 
     def find_class(self, module: str, name: str) -> Any:
+        module = MOVED_MODULES.get(module, module)
         if name in _ALLOWED_NAMES.get(module, ()):
             return super().find_class(module, name)
         if (module in self._custom_modules or module.startswith(_ALLOWED_MODULE_PREFIXES)) and "." not in name:
