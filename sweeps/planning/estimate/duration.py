@@ -70,9 +70,11 @@ def _estimate_evaluation_seconds(rows: Sequence[TrialRow], remaining: Sequence[T
     One that no trial has yet is assumed to take as long as the planned evaluation.
     """
     lacking = [row.pending_evaluations or read_planned_results(row.path).keys.keys() - {HEADLINE} for row in remaining]
+    if not any(lacking):
+        return [0.0] * len(remaining)
     measured: dict[str, list[float]] = {}
     most_evaluated = sorted((row for row in rows if row.is_trained), key=lambda row: len(row.pending_evaluations))
-    for row in most_evaluated[:MAX_TRIALS_READ] if any(lacking) else ():
+    for row in most_evaluated[:MAX_TRIALS_READ]:
         with suppress(DamagedError):  # its row reports that
             for name, result in select_results(TrialRecord(row.path)).items():
                 measured.setdefault(name, []).append(result.line.metrics.get(keys.timing_key("final"), 0.0))
