@@ -19,7 +19,7 @@ from typing import Any
 
 from minrl.core.errors import ConfigError, make_damaged_error
 
-RUNS_FORMAT_VERSION = 4  # version of the runs folder; raise it if earlier releases would misread what this one writes
+RUNS_FORMAT_VERSION = 5  # version of the runs folder; raise it if earlier releases would misread what this one writes
 CHECKSUM_KEY = "crc32"  # the last entry of an object with a checksum
 
 MAX_STALE_RETRIES = 5  # attempts; a file is replaced at most a few times a second

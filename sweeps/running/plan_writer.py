@@ -6,9 +6,10 @@ from uuid import uuid4
 from minrl.core.errors import ConfigError
 from minrl.core.masking import find_secrets
 from minrl.core.private_hash import read_mask_key
-from minrl.records.looks import list_earlier_looks
+from minrl.records.looks import list_earlier_looks, list_trial_ids
 from minrl.records.plan import EMPTY_PLAN, Plan, get_sweep_id, list_submission_files, parse_submission_number, read_plan
 from minrl.records.result_versions import RESULTS_VERSION
+from minrl.records.search import select_needed_trials
 from minrl.sweeps.planning.evaluations import build_evaluations_entry
 from minrl.sweeps.planning.plan_settings import build_plan_settings
 from minrl.sweeps.planning.retraining import list_retrainings
@@ -58,7 +59,9 @@ def _build_plan_from_file(sweep: PlannedSweep, options: RunOptions, description:
         plan["tried"] = tried
     if find_secrets(plan):
         plan["private_key"] = (previous or EMPTY_PLAN).get("private_key") or read_mask_key()
-    finished = {row.trial_id for row in sweep.needed_rows if row.is_trained}
+    shown = list_trial_ids(select_needed_trials(previous or EMPTY_PLAN, sweep.sweep_dir))
+    shown |= {row.trial_id for row in sweep.needed_rows}
+    finished = {row.trial_id for row in sweep.rows if row.is_trained} & shown  # not those that ran ahead of a search
     plan["earlier_looks"] = list_earlier_looks(previous, plan, finished, list_source_plans(trials))
     return plan
 

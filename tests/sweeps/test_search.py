@@ -112,6 +112,15 @@ def test_losing_values_get_two_seeds_and_added_seeds_go_to_the_best(study):
     assert group_seeds(study.trained) == {("grpo", 2): [4], ("raft", 8): [4]}
 
 
+def test_a_search_in_a_finished_sweep_adds_no_seeds(study):
+    study.content["seeds"] = [0, 1, 2, 3, 4]
+    search = study.content.pop("search")
+    study.sweep()
+    study.content["search"] = {LR: [0.5, *search[LR]]}
+    assert "seeds were added" not in study.sweep()
+    assert "seeds were added after a verdict on 5 seeds" in study.sweep("--add-seeds", "5")
+
+
 @pytest.mark.parametrize("machines", [5, 40])
 def test_trials_that_ran_ahead_are_in_no_result(study, machines):
     study.machines = machines
