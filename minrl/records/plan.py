@@ -1,4 +1,4 @@
-"""The plan of a sweep's newest submission, which lists its trials. `sweeps.planning.trials` creates its content.
+"""The plan of a sweep's newest submission, which lists its trials.
 
 Each submission contains its plan, and plan.json repeats the newest. Either is enough, so no decision is lost with one
 file. Sweeps from before minrl 0.8 have only plan.json.

@@ -268,7 +268,7 @@ def describe_setup(trials: Sequence[PlannedTrial]) -> str:
 
 
 def build_plan(spec: SweepSpec, trials: Sequence[PlannedTrial], code_hash: str) -> Plan:
-    """The content of plan.json and the sweep's MLflow run: the sweep, its trials, and the version of their results."""
+    """The part of a plan that only needs the sweep and its trials. `running.plan_writer` adds all other fields."""
     plan: Plan = {
         "name": spec.name,
         "file": Path(get_sweep_cli_argument(spec)).name,  # without folders, as plans are copied to other machines

@@ -19,8 +19,6 @@ from minrl.sweeps.running.options import RunOptions
 from minrl.sweeps.running.planned_sweep import PlannedSweep, review_edits
 from minrl.sweeps.running.tried import list_source_plans, list_tried_cells
 
-# Entries of the plan that may differ between machines and releases, and that change nothing once all trials have ended.
-
 
 def build_submission_plan(sweep: PlannedSweep, options: RunOptions, description: str) -> Plan:
     """The content of plan.json. Raises `ConfigError` if another submission has replaced the one that is resumed."""

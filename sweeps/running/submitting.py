@@ -104,9 +104,7 @@ def _has_same_study(plan: Plan, last: Plan) -> bool:
             for entry in each["trials"]
         ]
 
-    return list_results(plan) == list_results(last) and _has_same_plan(
-        plan, last, ("trials", "format", *_ONLY_FOR_JOBS)
-    )
+    return list_results(plan) == list_results(last) and _has_same_plan(plan, last, ("trials", *_ONLY_FOR_JOBS))
 
 
 def _keep_queued_trials(record: SubmissionRecord, earlier: Sequence[SubmissionRecord]) -> SubmissionRecord:
