@@ -14,15 +14,18 @@ WEIGHT_PANELS = (
     MetricPanel(keys.WEIGHT_AGAINST_RIGHT, "Weight against right responses", "sum in an update"),
     MetricPanel(keys.WEIGHT_FOR_WRONG, "Weight for wrong responses", "sum in an update"),
     MetricPanel(keys.WEIGHT_NONE, "Tokens without a gradient", "share of all tokens"),
-    MetricPanel(keys.WEIGHT_BLOCKED, "Clipped or masked tokens", "share with an advantage"),
+    MetricPanel(keys.WEIGHT_BLOCKED, "Clipped or masked tokens", "share"),
     MetricPanel(keys.WEIGHT_LONG_TO_SHORT, "Long / short responses", "ratio of a token's weight"),
 )
-_DEFINITION = "A token's weight is minus the derivative of the loss by its log-probability"
+_DEFINITION = (
+    "A token's weight is minus the derivative of the loss by its log-probability. Tokens without a gradient include "
+    "dropped ones and those without an advantage. The clipped share counts only tokens with an advantage"
+)
 
 
 def draw_token_weights(runs: Runs, x: XAxis) -> Drawing:
     panels = [replace(panel, shows_outliers=True) for panel in WEIGHT_PANELS if panel.key in runs.logged]
-    heading = FigureHeading("What the loss did", "A weight for a response makes its tokens more likely")
+    heading = FigureHeading("What the loss did", "Weight “for” makes tokens more likely, and weight “against” less likely")
     drawing = draw_curve_panels("token_weights", runs, x, panels, 2, [_DEFINITION], heading)
     # The sums share a range. Otherwise the tiny weights of a KL loss would fill their panels.
     sums = drawing.data[drawing.data["key"].isin(keys.WEIGHT_SUMS)]
