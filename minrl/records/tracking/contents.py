@@ -209,10 +209,12 @@ def build_run_settings(settings: Mapping[str, Any], environment: TrialEnvironmen
 
 
 def _mask_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: _mask_setting(value, name) for name, value in settings.items()}
+    return {name: mask_secrets(value, name) if _has_secret(value, name) else value for name, value in settings.items()}
 
 
-_mask_setting = lru_cache(maxsize=4096, typed=True)(mask_secrets)  # the trials of a sweep share most settings
+@lru_cache(maxsize=4096, typed=True)  # the trials of a sweep share most settings. A mask also depends on the user's key
+def _has_secret(value: object, name: str) -> bool:
+    return mask_secrets(value, name) != value
 
 
 def read_run_params(record: TrialRecord) -> dict[str, str]:
