@@ -81,6 +81,8 @@ def test_an_example_has_valid_options(example: str) -> None:
         command = subcommands[arguments.pop(0)]
     with command.make_context(name, arguments) as context:
         settings = context.params.get("overrides") or ()
+    if name == "reevaluate":  # it takes a benchmark, too
+        settings = [setting for setting in settings if "=" in setting]
     compose(settings)
 
 

@@ -188,7 +188,6 @@ def tune(
 
     Example:
         >>> tuning = minrl.tune("demo", {"optim.lr": [1e-4, 3e-4]})  # doctest: +SKIP
-        >>> tuning.study.compare("without_all_wrong", "reinforce")  # doctest: +SKIP
     """
     require_full_install("minrl.tune")
     from minrl.analysis.runs.source import open_source  # only here, because they take a second

@@ -64,6 +64,7 @@ FOR_ONE_SCALE = (
     "demo",
     "quickstart",
     "my_method",
+    "token_weights",
     "group_size",
     "lora",
     "gallery",

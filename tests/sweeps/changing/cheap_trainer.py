@@ -23,7 +23,7 @@ from minrl.records.result_versions import RESULTS_VERSION
 from minrl.sweeps.file.spec import SPECS_DIR
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.running.job import ERROR_KEY, TrialRunner
-from minrl.trainer.custom_code.loading import import_custom_object
+from minrl.trainer.custom_code.loading import SEARCH_FOLDER_ENV_VAR, import_custom_object
 from minrl.trainer.evaluation.size import final_evaluation_size
 from minrl.trainer.recording.input_hashes import clear_hash_caches, input_hashes_entry
 from minrl.trainer.recording.origin_recorder import OriginRecorder
@@ -51,6 +51,7 @@ class Study:
         self.steps_taken, self.finished = [], []
         self.between_steps = lambda job: None
         self.is_running = False
+        monkeypatch.delenv(SEARCH_FOLDER_ENV_VAR, raising=False)  # an earlier test may have read a sweep file
         self.environment = {**os.environ, "PYTHONPATH": str(ROOT), "XDG_CACHE_HOME": str(folder / "cache")}
         monkeypatch.delitem(sys.modules, "ideas", raising=False)  # an earlier test may have loaded the built-in one
         specs = os.path.realpath(SPECS_DIR)
