@@ -25,7 +25,9 @@ _DEFINITION = (
 
 def draw_token_weights(runs: Runs, x: XAxis) -> Drawing:
     panels = [replace(panel, shows_outliers=True) for panel in WEIGHT_PANELS if panel.key in runs.logged]
-    heading = FigureHeading("What the loss did", "Weight “for” makes tokens more likely, and weight “against” less likely")
+    heading = FigureHeading(
+        "What the loss did", "Weight “for” makes tokens more likely, and weight “against” less likely"
+    )
     drawing = draw_curve_panels("token_weights", runs, x, panels, 2, [_DEFINITION], heading)
     # The sums share a range. Otherwise the tiny weights of a KL loss would fill their panels.
     sums = drawing.data[drawing.data["key"].isin(keys.WEIGHT_SUMS)]
