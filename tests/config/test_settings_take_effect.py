@@ -115,6 +115,7 @@ VALUES = {
 }
 # The same without effect on results, like the schema's operational settings.
 CHECKER_LIMITS = {"task.params.time_limit_s", "task.params.processes"}
+SET_BY_MINRL = "task.params.inherited"  # only an evaluation has it
 
 
 @pytest.fixture(autouse=True)
@@ -207,7 +208,7 @@ def test_each_setting_of_a_task(grader):
     settings = ["algorithm=grpo", "task.params.train=rows.jsonl", "rollout.prompts_per_step=4", *grader]
     settings += ["model.max_positions=512", "task.params.processes=1"]
     parameters = [f"task.params.{name}" for name in inspect.signature(MathTask).parameters]
-    changes = [f"{key}={VALUES[key]}" for key in parameters if key not in CHECKER_LIMITS]
+    changes = [f"{key}={VALUES[key]}" for key in parameters if key not in {*CHECKER_LIMITS, SET_BY_MINRL}]
     changes += list_changes("task", TaskConfig, compose(settings))
     assert find_silent_changes(settings, changes, observe_task) == []
 
