@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
@@ -187,10 +187,12 @@ def match_sweep(
     trials: Sequence[PlannedTrial],
     is_worker: bool = False,
     stored: Sequence[StoredTrial] | None = None,
+    other_ids: Collection[str] = (),
 ) -> PlannedSweep:
     """Gives each trial the id of a stored one that is the same, or else a new one.
 
     stored: the trials to choose from; by default all that the sweep ever had.
+    other_ids: those of the trials that `stored` leaves out. No new trial gets one, because its folder exists.
     Raises `ConfigError` if a trial cannot continue, or an archive cannot be read.
     """
     sweep = PlannedSweep(spec, choices, history, trials)
@@ -198,7 +200,7 @@ def match_sweep(
     if choices.resumes is None:  # otherwise the submission has the ids
         edits = ProjectEdits(history, spec.folder, choices.accept_edits)
         same = find_same_trials(trials, stored, TrialComparer(history.sweep_dir, spec.folder, edits, stored))
-        used_ids = history.replaced_ids | {trial.identity.trial_id for trial in stored}
+        used_ids = {*history.replaced_ids, *other_ids, *(trial.identity.trial_id for trial in stored)}
         sweep = replace(sweep, trials=adopt_stored_trials(trials, same, history.sweep_dir, used_ids))
         if choices.retrain is not None:
             sweep = _retrain_chosen_trials(sweep, same, stored, is_worker)

@@ -29,7 +29,6 @@ from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.edits import KeptTrial, ProjectEdits
 from minrl.sweeps.planning.evaluation_edits import name_evaluation
 from minrl.sweeps.planning.history import StoredTrial, SweepHistory, read_stored_trial
-from minrl.sweeps.planning.matching import with_unused_id
 from minrl.sweeps.planning.sameness import read_stored_recipe
 from minrl.sweeps.planning.trials import PlannedTrial, with_recipe
 from minrl.sweeps.running.planned_sweep import PlannedSweep, match_sweep
@@ -56,11 +55,11 @@ def plan_single_trial(spec: SweepSpec, choices: PlanChoices, sweep_dir: Path) ->
     edits = ProjectEdits(history, spec.folder, accept=())
     edited = {stored.folder: _list_edited_files(stored, trial, edits) for stored in earlier if _is_like(stored, trial)}
     usable = [stored for stored in earlier if not edited.get(stored.folder)]
-    trial = with_unused_id(trial, {stored.identity.trial_id for stored in earlier if edited.get(stored.folder)})
     # An unfinished one counts as planned, so that it is resumed or rejected, and never left behind.
     unfinished = next((stored for stored in usable if stored.folder in edited and not _has_ended(stored)), None)
     usable = [replace(stored, is_planned=stored is unfinished) for stored in usable]
-    sweep = match_sweep(spec, choices, history, [trial], stored=usable)
+    earlier_ids = {stored.identity.trial_id for stored in earlier}
+    sweep = match_sweep(spec, choices, history, [trial], stored=usable, other_ids=earlier_ids)
     [trial], [row] = sweep.trials, sweep.rows
     if trial.origin is not None and not (row.path / "policy").is_dir():  # the command is there to give a model
         return replace(sweep, trials=[replace(trial, origin=None)])

@@ -7,7 +7,7 @@ from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.trainer.recording.input_hashes import input_hashes_entry
 from minrl.trainer.recording.trial_ids import compute_trial_id
-from tests.sweeps.changing.cheap_trainer import Study
+from tests.sweeps.changing.cheap_trainer import ACCURACY, Study
 from tests.sweeps.changing.ways_to_start import train
 
 SMALL = ("task.params.train_problems=64", "task.params.heldout_problems=32", "evaluation.final_k=null")
@@ -92,3 +92,21 @@ def test_each_version_of_a_file_that_the_trial_reads_has_its_own_trial(tmp_path,
     assert "the earlier trial has read another version of corpus.txt, so this is a new trial" in printed
     assert [train_on(text)[0] for text in "37"] == [first, second]
     assert [value for value, *_ in study.steps_taken] == ["3", "7"]
+
+
+def test_an_earlier_end_never_gets_the_folder_of_another_version(tmp_path, monkeypatch):
+    study = Study(tmp_path, monkeypatch)
+    (tmp_path / "ideas.py").write_text(
+        "def first(step):\n    with open('w.txt') as file:\n        return file.read()\n"
+    )
+
+    def train_on(weight, steps):
+        (tmp_path / "w.txt").write_text(weight)
+        record = train_steps(study, steps, "algorithm.step=ideas:first")
+        return record.status().step, record.repair_metrics()[-1].metrics[ACCURACY]
+
+    asked = [("1", 1), ("1", 2), ("-1", 1), ("-1", 3)]
+    results = [train_on(*pair) for pair in asked]
+    assert [step for step, _ in results] == [1, 2, 1, 3]
+    assert [train_on(*pair) for pair in asked] == results
+    assert len(study.steps_taken) == 5
