@@ -23,6 +23,7 @@ from minrl.records.repair import read_status_despite_loss
 from minrl.records.stop_request import read_stop_request
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.code import use_kept_code
+from minrl.sweeps.planning.final_settings import FinalSettingsComparer
 from minrl.sweeps.planning.history import StoredTrial
 from minrl.sweeps.planning.recorded_settings import has_replaced_rewards
 from minrl.sweeps.planning.sameness import TrialComparer, read_stored_recipe
@@ -65,23 +66,28 @@ def find_same_trials(
 
 
 def adopt_stored_trials(
-    trials: Sequence[PlannedTrial], same: Sequence[Sequence[StoredTrial]], sweep_dir: Path, used_ids: Collection[str]
+    trials: Sequence[PlannedTrial],
+    same: Sequence[Sequence[StoredTrial]],
+    sweep_dir: Path,
+    used_ids: Collection[str],
+    finals: FinalSettingsComparer,
 ) -> list[PlannedTrial]:
     """Gives each trial the id of the furthest one among `same`. If that has another name, it becomes the `origin`.
 
-    A trial without one gets an id that is not among `used_ids`. So does one that has passed the planned steps.
+    A trial without one gets an id that is not among `used_ids`. So does one that has passed the planned steps, or
+    that can no longer get the planned final evaluation.
     """
     adopted = []
     taken = {found[0].identity.trial_id for trial, found in zip(trials, same, strict=True) if _is_own(found, trial)}
     for trial, found in zip(trials, same, strict=True):
-        source = _choose_furthest(trial, found)
+        source = _choose_furthest(trial, found, finals)
         source_id = next((candidate.identity.trial_id for candidate in found if candidate.folder == source), "")
         named = with_id(trial, source_id)
         if source == sweep_dir / named.directory:
             trial = named
         else:
             can_share_id = source_id and source_id not in taken and not (sweep_dir / named.directory).exists()
-            trial = named if can_share_id else with_unused_id(trial, {*used_ids, *taken})
+            trial = named if can_share_id else _with_unused_id(trial, {*used_ids, *taken})
             trial = replace(trial, origin=None if source is None else str(source.relative_to(sweep_dir)))
         taken.add(trial.identity.trial_id)
         adopted.append(trial)
@@ -153,17 +159,21 @@ def _is_own(found: Sequence[StoredTrial], trial: PlannedTrial) -> bool:
     return bool(found) and found[0].is_planned and found[0].identity.run_name == trial.identity.run_name
 
 
-def _choose_furthest(trial: PlannedTrial, same: Sequence[StoredTrial]) -> Path | None:
+def _choose_furthest(trial: PlannedTrial, same: Sequence[StoredTrial], finals: FinalSettingsComparer) -> Path | None:
     """The folder that has most of the trial's steps, and no further ones. It may be the earlier end of a longer trial.
 
     The trial's own folder stays unless another has more steps. Only a finished one replaces a folder that has begun.
     """
     steps = trial.config.trainer.steps  # 0 for a custom trainer
     own = same[0].folder if _is_own(same, trial) else None
-    folders = [candidate.folder for candidate in same]
-    folders += [end for folder in folders if (end := find_earlier_end(folder, steps))]
+    folders = {candidate.folder: candidate for candidate in same}
+    folders |= {end: candidate for candidate in same if (end := find_earlier_end(candidate.folder, steps))}
     statuses = {folder: read_status_despite_loss(TrialRecord(folder)) for folder in folders}
-    fitting = {folder: status for folder, status in statuses.items() if not _has_passed(folder, status, steps)}
+    fitting = {
+        folder: status
+        for folder, status in statuses.items()
+        if not _has_passed(folder, status, steps) and finals.fits(folders[folder], folder, status, trial.config)
+    }
     if own in fitting and (_is_over(own, steps) or (own.exists() and not same[0].environment)):
         return own
     has_begun = own is not None and fitting.get(own) is not None
@@ -191,7 +201,7 @@ def _is_over(folder: Path, steps: int) -> bool:
     return _is_finished(read_status_despite_loss(TrialRecord(folder)), steps) or read_stop_request(folder) is not None
 
 
-def with_unused_id(trial: PlannedTrial, used_ids: Collection[str]) -> PlannedTrial:
+def _with_unused_id(trial: PlannedTrial, used_ids: Collection[str]) -> PlannedTrial:
     while trial.identity.trial_id in used_ids:
         trial = with_id(trial, hash_json([trial.identity.trial_id]))
     return trial

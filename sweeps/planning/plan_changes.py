@@ -19,6 +19,7 @@ from minrl.records.plan import EMPTY_PLAN, read_plan
 from minrl.records.search import read_search_record
 from minrl.records.submissions import hash_code, read_submissions
 from minrl.sweeps.planning.edits import ACCEPT_EDIT, EditReview
+from minrl.sweeps.planning.final_settings import diff_final_settings
 from minrl.sweeps.planning.history import read_stored_trial
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState, read_trial_rows
 from minrl.sweeps.planning.matched_trial import MatchedTrial
@@ -129,6 +130,7 @@ class PlanComparison:
         differences: dict[str, tuple[object, object]] = {}
         if (stored := read_stored_trial(previous.path)) is not None:  # otherwise the reason is less exact
             differences = diff_settings(read_stored_recipe(stored), trial.recipe)
+            differences |= diff_final_settings(stored.config, trial.config, previous.is_trained)
             if stored.config.trainer.steps != trial.config.trainer.steps:
                 differences["trainer.steps"] = stored.config.trainer.steps, trial.config.trainer.steps
         texts = {key: _describe_setting_change(trial.trainer, key, *values) for key, values in differences.items()}

@@ -1,7 +1,8 @@
 """The rule for when a stored trial is the same as a planned one: `find_differences`.
 
 Before it, `recorded_settings` gives the planned trial the sweep's defaults, and `history` reads the stored ones. After
-it, `matching` chooses among the same trials by their steps, and rejects those that cannot continue.
+it, `matching` chooses among the same trials by their steps and `final_settings`, and rejects those that cannot
+continue.
 
 Settings that are marked `OPERATIONAL` do not count, so a trial can resume after a change of these. The exceptions are
 those that its code reads, and `trainer.steps` if earlier steps depend on it. A lost record starts no training. It also

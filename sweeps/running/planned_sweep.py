@@ -16,6 +16,7 @@ from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.edits import EditReview, KeptTrial, ProjectEdits
 from minrl.sweeps.planning.evaluations import EvaluationResolver, list_known_results, plan_evaluations
+from minrl.sweeps.planning.final_settings import FinalSettingsComparer
 from minrl.sweeps.planning.history import StoredTrial, SweepHistory, read_stored_trials
 from minrl.sweeps.planning.ledger import (
     FINISHED_STATES,
@@ -201,7 +202,8 @@ def match_sweep(
         edits = ProjectEdits(history, spec.folder, choices.accept_edits)
         same = find_same_trials(trials, stored, TrialComparer(history.sweep_dir, spec.folder, edits, stored))
         used_ids = {*history.replaced_ids, *other_ids, *(trial.identity.trial_id for trial in stored)}
-        sweep = replace(sweep, trials=adopt_stored_trials(trials, same, history.sweep_dir, used_ids))
+        finals = FinalSettingsComparer(history, evaluates_again=choices.single is not None)
+        sweep = replace(sweep, trials=adopt_stored_trials(trials, same, history.sweep_dir, used_ids, finals))
         if choices.retrain is not None:
             sweep = _retrain_chosen_trials(sweep, same, stored, is_worker)
     else:
