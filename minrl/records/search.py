@@ -4,7 +4,7 @@ A plan lists every trial that its search may need. Whatever shows or stores resu
 `read_needed_plan`, so that the other trials are neither missing nor counted.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import TypedDict, cast
 
@@ -60,7 +60,26 @@ def select_needed_trials(plan: Plan, sweep_dir: Path) -> Plan:
         **plan,
         "search": {**plan["search"], "outcome": record["outcome"]},
         "trials": [entry for entry in plan["trials"] if entry["trial_id"] not in unneeded],
+        **({"earlier_looks": _hand_over_looks(plan, unneeded)} if "earlier_looks" in plan else {}),
     }
+
+
+def _hand_over_looks(plan: Plan, unneeded: Collection[str]) -> list[list[str]]:
+    """A look at a trial that is no longer needed holds for the other values of its variant and seed."""
+    searched = plan["search"]["settings"]
+    places = {
+        entry["trial_id"]: (
+            entry["variant"],
+            entry["seed"],
+            repr([pair for pair in entry["axes"].items() if pair[0] not in searched]),
+        )
+        for entry in plan["trials"]
+    }
+    looks = []
+    for look in plan["earlier_looks"]:
+        seen = {places.get(trial_id) for trial_id in look if trial_id in unneeded}
+        looks.append(sorted({*look, *(trial_id for trial_id, place in places.items() if place in seen)}))
+    return looks
 
 
 def describe_dropped_values(dropped: Sequence[DroppedValue]) -> list[str]:

@@ -12,6 +12,7 @@ from minrl.analysis.runs.load import load_sweep_runs
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.records.directory import LifecycleState, TrialRecord
+from minrl.records.search import select_needed_trials, write_search_record
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.planning.search import follow_search
 from minrl.sweeps.planning.search_terms import TrialEnd
@@ -110,6 +111,17 @@ def test_losing_values_get_two_seeds_and_added_seeds_go_to_the_best(study):
     assert "20 trials, 20 done before, 0 to run" in study.sweep()
     study.sweep("--add-seeds", "4")
     assert group_seeds(study.trained) == {("grpo", 2): [4], ("raft", 8): [4]}
+
+
+def test_a_look_at_a_dropped_value_holds_for_the_best_one(tmp_path):
+    trials = [
+        {"trial_id": f"{rate}-{seed}", "variant": "a", "seed": seed, "axes": {LR: rate}}
+        for rate in (1, 2)
+        for seed in range(3)
+    ]
+    plan = {"search": {"settings": [LR]}, "trials": trials, "earlier_looks": [["1-0", "1-1"]]}
+    write_search_record(tmp_path, {"outcome": {"dropped": [], "unneeded": ["1-1", "1-2"]}, "results": {}})
+    assert select_needed_trials(plan, tmp_path)["earlier_looks"] == [["1-0", "1-1", "2-1"]]
 
 
 def test_a_search_in_a_finished_sweep_adds_no_seeds(study):

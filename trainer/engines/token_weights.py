@@ -43,8 +43,8 @@ class TokenWeightRecorder:
         """By row of the mini-batch. Rows that had no backward pass are left out."""
         by_row = {}
         for rows, slopes, kl_slopes in self._micro_batches:
-            is_trained = ~torch.isclose(slopes, kl_slopes, rtol=ROUNDING, atol=0)
-            arrays = (0 - slopes.float()).cpu().numpy(), is_trained.cpu().numpy()  # slicing a tensor is slower
-            for row, values, trained in zip(rows, *arrays, strict=True):
+            weights, from_kl = (0 - each.float().cpu().numpy() for each in (slopes, kl_slopes))  # faster to slice
+            is_trained = ~np.isclose(weights, from_kl, rtol=ROUNDING, atol=0)
+            for row, values, trained in zip(rows, weights, is_trained, strict=True):
                 by_row[row] = TokenWeights(values[: self._lengths[row]], trained[: self._lengths[row]])
         return by_row

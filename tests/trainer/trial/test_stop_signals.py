@@ -86,12 +86,17 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
     started.process.wait()
 
 
+def name_frame(frame) -> str:
+    is_greedy = frame.f_code.co_name == "evaluate_model" and frame.f_locals["evaluation"].sampling.temperature == 0
+    return "greedy" if is_greedy else frame.f_code.co_name
+
+
 def is_called_by(name: str, path: Path, after_step: int) -> bool:
     """Whether a function of this name is on the stack, once the trial has recorded this step."""
     frame = sys._getframe()
-    while frame.f_back is not None and frame.f_code.co_name != name:
+    while frame.f_back is not None and name_frame(frame) != name:
         frame = frame.f_back
-    return frame.f_code.co_name == name and len(TrialRecord(path).metric_lines()) > after_step
+    return name_frame(frame) == name and len(TrialRecord(path).metric_lines()) > after_step
 
 
 def read_results(record: TrialRecord) -> tuple[list[tuple[int, dict[str, float]]], bytes]:
@@ -125,7 +130,7 @@ def assert_resumes_undisturbed(
         (("algorithm=dapo",), ("train_step", 1), 1),
         ((), ("evaluate_policy", 1), None),
         ((), ("save_and_evaluate_policies", 3), 3),
-        (("task.reward=custom:strict_reward",), ("_evaluate_greedy", 3), 3),
+        (("task.reward=custom:strict_reward",), ("greedy", 3), 3),
         (("task.reward=null", "task.environment=custom:Sandbox"), ("train_step", 1), 1),
         (("task.reward=null", "algorithm.step=custom:step"), ("train_step", 1), None),
     ],
@@ -146,7 +151,7 @@ def test_a_disturbed_evaluation_of_the_base_model_is_not_shared(
     tiny_config: Compose, tmp_path: Path, bases_dir: Path, server: Server
 ) -> None:
     shared_before = set(bases_dir.glob("answers/final-*/metrics.json"))
-    server.is_due = lambda: is_called_by("_evaluate_base", tmp_path / "trial", 3)
+    server.is_due = lambda: is_called_by("evaluate_base", tmp_path / "trial", 3)
     with pytest.raises(StopSignalInterrupt):
         run(tiny_config(*REWARD, "evaluation.final_k=3"), tmp_path / "trial", bases_dir)
     assert set(bases_dir.glob("answers/final-*/metrics.json")) == shared_before

@@ -103,7 +103,7 @@ def test_runs_of_earlier_releases_are_assessed_by_their_verdicts() -> None:
     ],
 )
 def test_a_custom_trainer_gets_no_advice_on_settings_of_minrl(step: dict[str, float], count: int) -> None:
-    found = find_no_signal_warnings([step] * 3, {**SETTINGS, "program.command": "python train.py"})
+    found = find_no_signal_warnings([step] * 3, {**SETTINGS, "trainer.steps": 0})
     assert len(found) == count
     assert not any(section in "".join(found) for section in ("rollout.", "task.", "algorithm."))
 
