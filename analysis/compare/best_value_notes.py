@@ -8,7 +8,7 @@ from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.axis_rules import is_learning_rate
-from minrl.analysis.runs.searches import list_searched_axes
+from minrl.analysis.runs.searches import list_searched_settings
 from minrl.core.values import format_axis_values, format_scalar, join_truncated
 from minrl.records.plan import EMPTY_PLAN
 
@@ -46,7 +46,8 @@ def _note_best_values(best: BestValues, variants: Collection[str]) -> Comparison
     if fixed := [name for name in variants if name not in searched]:
         text += f". Only one value was tried for {join_truncated(fixed, _MAX_NAMED)}"
     text += ". The same seeds chose the values and tested them, so the luck in this choice is subtracted"
-    return ComparisonNote(NoteKind.best_values, variants, text, f"best {name_axes(best.axes)} by {best.endpoint.label}")
+    label = f"best {name_axes(best.axes)} by {best.endpoint.label}{best.limit}"
+    return ComparisonNote(NoteKind.best_values, variants, text, label)
 
 
 def _note_removed_values(choices: Mapping[str, VariantChoice]) -> Iterator[ComparisonNote]:
@@ -85,7 +86,7 @@ def advise_wider_axes(best: BestValues, runs: Runs) -> str | None:
     A shared axis grows for all of its variants, so that each keeps equally many values.
     """
     planned, has_file = (runs.plan or EMPTY_PLAN).get("axes", {}), runs.plan is not None and "axes" in runs.plan
-    lines, searched = [], list_searched_axes(runs)
+    lines, searched = [], list_searched_settings(runs)
     for axis in best.axes:
         by_place: dict[str, list[str]] = {}
         key = "search" if axis in searched else "axes"

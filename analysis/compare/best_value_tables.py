@@ -97,7 +97,7 @@ def _format_scores(best: BestValues, difference: PairedDifference) -> list[str]:
     rows = [["", *format_row({column: (text, "") for column, text in headings.items()})]]
     rows += [[name, *format_row(row)] for name, row in scores.items()]
     unit = "" if percentage_point_size(difference) is None else " (%)"
-    title = f"Mean {best.endpoint.label}{unit} by {name_axes([first])}; the best is in brackets"
+    title = f"Mean {best.endpoint.label}{unit} by {name_axes([first])}; the best{best.limit} is in brackets"
     if any(widths.values()):
         title += f"; (n) marks a mean of only n of the {most} seeds"
     return [title, *align_columns(rows, "l" + "r" * len(headings))]

@@ -22,6 +22,7 @@ from minrl.analysis.runs.frames import format_setting_value, list_used_axis_valu
 from minrl.analysis.runs.searches import list_dropped_values
 from minrl.analysis.runs.slices import keep_runs_without_axes
 from minrl.analysis.statistics.best_of import compute_choice_means
+from minrl.records.search import FAILED, read_fault
 
 Cell = tuple[tuple[str, Any], ...]  # the value of each axis that a run uses
 
@@ -66,11 +67,22 @@ class BestValues:
     """The best values of these axes by one endpoint.
 
     by_variant: the variants that use one of the axes, or that had other values in an earlier version of their file.
+    searched_by: the endpoint by which a search has dropped values; None if it has dropped none.
+    unsearched: `endpoint` and the main result, if the search went by another one. A dropped value may be their best.
     """
 
     axes: tuple[str, ...]
     endpoint: Endpoint
     by_variant: Mapping[str, VariantChoice]
+    searched_by: Endpoint | None = None
+    unsearched: tuple[Endpoint, ...] = ()
+
+    @property
+    def limit(self) -> str:
+        """The words after "best" if a search by another endpoint has narrowed the choice; otherwise ""."""
+        if self.searched_by is None or self.endpoint not in self.unsearched:
+            return ""
+        return f" among those that the search by {self.searched_by.label} has kept"
 
 
 def choose_best_values(runs: Runs, axes: Sequence[str], measure: Callable[[str], Scores]) -> BestValues:
@@ -99,12 +111,21 @@ def _choose_cell(
             measured[cell].setdefault(run.place.unit, []).append(run.run_id)
     cells, variant = tuple(measured), next(iter(selected)).variant
     table = tabulate_runs(measured.values(), scores.by_run, sorted(set().union(*measured.values())))
-    dropped = [value["values"] for value in list_dropped_values(runs) if value["variant"] == variant]
-    is_dropped = [any(_has_values(cell, values) for values in dropped) for cell in cells]
+    dropped = [value for value in list_dropped_values(runs) if value["variant"] == variant]
+    faults = {cell: read_fault(value) for value in dropped for cell in cells if _has_values(cell, value["values"])}
+    is_dropped = [cell in faults for cell in cells]
     gains = compute_choice_means(infer_better_direction(scores.endpoint) * table, np.array(is_dropped))
     best = find_best_cell(dict(zip(cells, gains.tolist(), strict=True)), list_tried_values(cells))
     removed = find_removed_values(runs, [run for run, cell in selected.items() if cell == best], axes)
-    rivals = Rivals(measured[best], [measured[cell] for cell in cells if cell != best], removed, scores)
+    # A value that is out because of a fault has not lost by chance.
+    others = [measured[cell] for cell in cells if cell != best and faults.get(cell) is None]
+    excluded = [cell for cell, gain in zip(cells, gains, strict=True) if cell != best and gain == -np.inf]
+    trailing = [measured[cell] for cell in excluded if cell in faults and faults[cell] is None]
+    unfinished = [measured[cell] for cell in excluded if cell not in faults and measured[cell]]
+    for value in dropped:
+        if read_fault(value) == FAILED and not value["values"].keys().isdisjoint(axes):
+            unfinished += [measured[cell] for cell in cells if _has_values(cell, value["values"])] or [{}]
+    rivals = Rivals(measured[best], others, removed, scores, trailing, unfinished)
     ids = {cell: list(chain(*by_unit.values())) for cell, by_unit in measured.items() if by_unit}
     means = {cell: fmean(scores.by_run[run] for run in ids[cell]) for cell in ids}
     return VariantChoice(best, cells, means, {cell: len(measured[cell]) for cell in ids}, rivals)

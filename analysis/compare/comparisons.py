@@ -210,15 +210,27 @@ class Comparisons:
             return
 
         def select() -> tuple[Runs | None, BestValues]:
-            best = choose_best_values(runs, axes, partial(self._measure_scores, endpoint))
+            best = self._add_search_endpoint(choose_best_values(runs, axes, partial(self._measure_scores, endpoint)))
             return keep_best_runs(runs, best) if axes else None, best
 
         kept, best = runs.cached((BestValues, axes, endpoint, self.budget), select)
         self._use_runs(kept or runs, best)
 
+    def _add_search_endpoint(self, best: BestValues) -> BestValues:
+        variant = next((name for name, choice in best.by_variant.items() if choice.rivals.dropped), None)
+        if variant is None or (name := self._choose_directed_endpoint([])) is None:
+            return best
+        searched = self._measure_scores(name, variant)
+        main = [self._get_variant_endpoint(name, variant) for name in choose_headline_endpoints(self.runs)[:1]]
+        unsearched = tuple(endpoint for endpoint in (best.endpoint, *main) if not searched.has_endpoint(endpoint))
+        return replace(best, searched_by=searched.endpoint, unsearched=unsearched)
+
     def choose_deciding_endpoint(self) -> str | None:
         """The endpoint by which best values are chosen; None if the runs have none with a better direction."""
-        named = [] if self._choose_by is None else [self._choose_by]
+        return self._choose_directed_endpoint([] if self._choose_by is None else [self._choose_by])
+
+    def _choose_directed_endpoint(self, asked: Sequence[str]) -> str | None:
+        named = list(asked)
         named += [search["by"] for search in list_searches(self.runs) if search["by"] is not None]
         candidates = map(self.resolve_endpoint, [*named, *choose_headline_endpoints(self.runs)[:1]])
         return next((name for name in candidates if infer_better_direction(self.get_endpoint_definition(name))), None)

@@ -103,6 +103,8 @@ class Doubt(StrEnum):
     before_training = "a difference before training"
     reversal = "the value of an axis"
     removed_value = "a better value that was removed"
+    dropped_value = "a better value that the search has dropped"
+    unfinished_value = "a value whose trials have failed or not finished"
     no_lead = "a lead that is not shown"
 
     @property
@@ -117,6 +119,8 @@ class Doubt(StrEnum):
             Doubt.before_training: "use the same base model, task, sampler and engine for both",
             Doubt.reversal: "compare at each value, with --at",
             Doubt.removed_value: "put it back into the sweep file, or hold the setting with --at",
+            Doubt.dropped_value: "search by this metric, with search_by, or train all values, with axes",
+            Doubt.unfinished_value: "run the sweep again, or remove that value from the sweep file",
             Doubt.no_lead: "a share needs a lead, so train longer or use more seeds",
         }[self]
 

@@ -5,7 +5,7 @@ that can be tuned. A cell of another name belongs to it if only its learning rat
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import compress
 from typing import Any, NamedTuple
 
@@ -29,15 +29,19 @@ _STEPS = "trainer.steps"
 
 
 class FormerResult(NamedTuple):
-    """A former trial with the seed of a run.
+    """A former trial, as one run sees it.
 
-    own: the run's cell at that time, with the same length, code and data; None if it was not recorded.
+    own: the run's cell at that time, with the same seed, length, code and data; None if it was not recorded.
     is_like_run: the run itself has that length, code and data.
     """
 
     trial: TriedTrial
     own: TriedTrial | None
     is_like_run: bool
+
+    @property
+    def seeds(self) -> tuple[int, int]:
+        return self.trial["seed"], self.trial["base_seed"]
 
 
 @dataclass(frozen=True)
@@ -46,7 +50,7 @@ class FormerCell:
 
     values: its settings that differ from the run's, apart from the length. present: the run's values of these.
     length: its length of training; empty if it is that of the run.
-    result: None if it lacks the run's seed.
+    result: None if it lacks the run's seed. results: those of all its seeds.
     is_choice: it has left the file, and the file does not treat these settings as a condition of all variants.
     """
 
@@ -55,6 +59,7 @@ class FormerCell:
     length: Values
     headline: str
     result: FormerResult | None
+    results: Sequence[FormerResult]
     is_choice: bool
 
 
@@ -94,7 +99,7 @@ class _History:
         self._tried = [(cell, _read_settings(cell["settings"])) for plan in plans for cell in plan.get("tried", ())]
         self._cells: list[tuple[str, _Settings]] = []  # the planned ones, each with its variant
         self._trials: dict[str, tuple[int, str]] = {}  # by id, the index of its cell and the hash of its inputs
-        self._relatives: dict[int, list[tuple[TriedCell, _Settings, bool]]] = {}
+        self._former: dict[tuple[int, str], list[FormerCell]] = {}  # by the entries of `_trials`
         for plan in plans:
             if "settings" in plan:
                 self._add_planned_cells(plan)
@@ -114,22 +119,27 @@ class _History:
     def list_former_cells(self, trial_id: str, seed: int, base_seed: int) -> list[FormerCell]:
         if trial_id not in self._trials:
             return []
-        index, inputs = self._trials[trial_id]
-        if index not in self._relatives:
-            self._relatives[index] = list(self._iter_relatives(*self._cells[index]))
-        own = self._cells[index][1]
+        key = self._trials[trial_id]
+        if key not in self._former:
+            self._former[key] = list(self._iter_cells(*key))
         found = []
-        for cell, settings, is_choice in self._relatives[index]:
-            trials = [trial for trial in cell["trials"] if (trial["seed"], trial["base_seed"]) == (seed, base_seed)]
-            result = None
-            for trial in trials[:1]:
+        for cell in self._former[key]:
+            with_seed = (result for result in cell.results if result.seeds == (seed, base_seed))
+            found.append(replace(cell, result=next(with_seed, None)))
+        return found
+
+    def _iter_cells(self, index: int, inputs: str) -> Iterator[FormerCell]:
+        variant, own = self._cells[index]
+        for cell, settings, is_choice in self._iter_relatives(variant, own):
+            results = []
+            for trial in cell["trials"]:
                 is_like_run = (trial["inputs"], settings.length) == (inputs, own.length)
-                result = FormerResult(trial, self._find_trial_like(trial, own.values, settings.length), is_like_run)
+                own_trial = self._find_trial_like(trial, own.values, settings.length)
+                results.append(FormerResult(trial, own_trial, is_like_run))
             names = _list_differences(settings, own)
             values, present = (tuple((name, side.values.get(name)) for name in names) for side in (settings, own))
             length = () if settings.length == own.length else settings.length
-            found.append(FormerCell(values, present, length, cell["headline"], result, is_choice))
-        return found
+            yield FormerCell(values, present, length, cell["headline"], None, results, is_choice)
 
     def _find_trial_like(self, other: TriedTrial, values: Mapping[str, Any], length: Values) -> TriedTrial | None:
         cells = (cell for cell, settings in self._tried if (settings.values, settings.length) == (values, length))

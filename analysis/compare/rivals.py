@@ -6,8 +6,9 @@ from statistics import fmean
 from typing import NamedTuple
 
 import numpy as np
+from scipy.special import stdtrit
 
-from minrl.analysis.compare.former_cells import FormerCell, Values, find_former_cells
+from minrl.analysis.compare.former_cells import FormerCell, FormerResult, Values, find_former_cells
 from minrl.analysis.compare.selection import SelectedRun
 from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint
 from minrl.analysis.measures.headlines import infer_better_direction
@@ -17,10 +18,21 @@ from minrl.analysis.runs.axis_rules import MEAN
 from minrl.analysis.runs.contents import name_setting_column
 from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.statistics.best_of import estimate_luck
-from minrl.analysis.statistics.means import MIN_UNITS, TIE_TOLERANCE, Array, as_float
+from minrl.analysis.statistics.means import ALPHA, MIN_UNITS, TIE_TOLERANCE, Array, as_float
 
 Unit = tuple[int, int]  # base model and seed
 RunsByUnit = Mapping[Unit, Sequence[str]]
+_UNBOUNDED = 1e9  # a gain that no test withstands. Infinity would make the estimates NaN
+
+
+class GainRange(NamedTuple):
+    """How much higher a variant's mean may be at a value that is not compared."""
+
+    low: float
+    high: float
+
+
+NO_GAIN = GainRange(0.0, 0.0)
 
 
 class Scores(NamedTuple):
@@ -30,6 +42,10 @@ class Scores(NamedTuple):
     endpoint: Endpoint
     by_run: Mapping[str, float]
     is_log: bool = False
+
+    def has_endpoint(self, endpoint: Endpoint) -> bool:
+        """Whether they measure the same, under any of its names."""
+        return (self.endpoint.key, self.endpoint.measure) == (endpoint.key, endpoint.measure)
 
     def subtract(self, first: float, second: float) -> float:
         if not self.is_log:
@@ -59,20 +75,35 @@ class RemovedValue:
         return next(iter(self.cells.values()))[0]
 
     def measure_lead(self, run_id: str, scores: Scores) -> float:
-        """The run's cell minus the removed one, after equal training; NaN if that is not known.
+        """The run's cell minus the removed one, after equal training; NaN if that is not known."""
+        cells = self.cells.get(run_id, ())
+        leads = (_measure_lead(cell, cell.result, run_id, scores) for cell in cells if cell.result is not None)
+        return next((lead for lead in leads if lead is not None), np.nan)
 
-        An accuracy that was not recorded, as of a later evaluation, has the lead of the main result.
+    def list_recorded_leads(self, scores: Scores) -> Array:
+        """The lead in each seed that it had, also if that seed is not compared.
+
+        If the present value never had that seed, the mean of its runs stands in.
         """
-        for cell in self.cells.get(run_id, ()):
-            if cell.result is None:
-                continue
-            trial, own, is_like_run = cell.result
-            name = scores.name if scores.name in trial["scores"] or not scores.endpoint.is_share else cell.headline
-            if own is not None and name in own["scores"]:
-                return scores.subtract(own["scores"][name], trial["scores"].get(name, np.nan))
-            if is_like_run:
-                return scores.subtract(scores.by_run[run_id], trial["scores"].get(scores.name, np.nan))
-        return np.nan
+        paired: dict[tuple[int, int], list[float]] = {}
+        unpaired: dict[tuple[int, int], list[float]] = {}
+        for run_id, cells in self.cells.items():
+            for cell in cells:
+                for result in cell.results:
+                    lead = _measure_lead(cell, result, run_id, scores)
+                    if lead is not None and np.isfinite(lead):
+                        is_paired = result is cell.result or result.own is not None
+                        (paired if is_paired else unpaired).setdefault(result.seeds, []).append(lead)
+        return np.array(list(map(fmean, (unpaired | paired).values())))
+
+
+def _measure_lead(cell: FormerCell, result: FormerResult, run_id: str, scores: Scores) -> float | None:
+    """None without equal training. An accuracy that was not recorded has the lead of the main result."""
+    trial, own, is_like_run = result
+    name = scores.name if scores.name in trial["scores"] or not scores.endpoint.is_share else cell.headline
+    if own is not None and name in own["scores"]:
+        return scores.subtract(own["scores"][name], trial["scores"].get(name, np.nan))
+    return scores.subtract(scores.by_run[run_id], trial["scores"].get(scores.name, np.nan)) if is_like_run else None
 
 
 def find_removed_values(runs: Runs, chosen: Collection[SelectedRun], best_axes: Collection[str]) -> list[RemovedValue]:
@@ -93,12 +124,18 @@ def find_removed_values(runs: Runs, chosen: Collection[SelectedRun], best_axes: 
 
 @dataclass(frozen=True)
 class Rivals:
-    """The runs of a variant's chosen cell, and those of its other cells. deciding: the scores that have chosen it."""
+    """The runs of a variant's chosen cell, and those of its other cells.
+
+    deciding: the scores that have chosen it.
+    dropped, unfinished: cells that could not be chosen, because they trailed in a search, or because they lack results.
+    """
 
     chosen: RunsByUnit
     others: Sequence[RunsByUnit]
     removed: Sequence[RemovedValue]
     deciding: Scores
+    dropped: Sequence[RunsByUnit]
+    unfinished: Sequence[RunsByUnit]
 
     def estimate_luck(self, scores: Scores) -> float:
         """How much the choice has raised the mean of these scores, which may be of another endpoint."""
@@ -110,20 +147,56 @@ class Rivals:
         return luck if abs(luck) > TIE_TOLERANCE else 0.0
 
     def find_better_removed_value(self) -> RemovedValue | None:
-        """The best removed value, if it was better than the chosen one in enough units for a test."""
-        direction, gains = infer_better_direction(self.deciding.endpoint), {}
-        for index, removed in enumerate(self.removed):
-            leads = self._list_removed_leads(removed, self.deciding)
-            if removed.first.is_choice and np.isfinite(leads).sum() >= MIN_UNITS:
-                gains[index] = -direction * np.nanmean(leads)
-        best = max(gains, key=gains.__getitem__, default=None)
-        return self.removed[best] if best is not None and gains[best] > TIE_TOLERANCE else None
+        """The best removed value, if it was better than the chosen one."""
+        choices = [removed for removed in self.removed if removed.first.is_choice]
+        best = _find_better([removed.list_recorded_leads(self.deciding) for removed in choices], self.deciding)
+        return None if best is None else choices[best]
 
-    def measure_forgone_gain(self, scores: Scores) -> float:
-        """How much higher the mean of these scores is at `find_better_removed_value`; 0 without one."""
+    def bound_removed_gain(self, scores: Scores) -> GainRange:
+        """The gain at `find_better_removed_value`."""
         removed = self.find_better_removed_value()
-        leads = [] if removed is None else self._list_removed_leads(removed, scores)
-        return -float(np.nanmean(leads)) if np.isfinite(leads).any() else 0.0
+        leads = np.array([]) if removed is None else removed.list_recorded_leads(scores)
+        return self._bound_gain(leads, scores, self.deciding) if len(leads) else NO_GAIN
+
+    def bound_dropped_gain(self, scores: Scores) -> GainRange:
+        """The gain at the best value that a search has dropped, if it is better by these scores."""
+        leads = [self._list_leads(cell, scores) for cell in self.dropped]
+        best = _find_better(leads, scores)
+        return NO_GAIN if best is None else self._bound_gain(leads[best], scores, scores)
+
+    def bound_unfinished_gain(self, scores: Scores) -> GainRange:
+        """The gain at the unfinished values that may be better."""
+        ranges = [NO_GAIN]
+        for cell in self.unfinished:
+            if self._bound_gain(self._list_leads(cell, self.deciding), self.deciding, self.deciding) != NO_GAIN:
+                ranges.append(self._bound_gain(self._list_leads(cell, scores), scores, self.deciding))
+        return GainRange(min(low for low, _ in ranges), max(high for _, high in ranges))
+
+    def _bound_gain(self, leads: Array, scores: Scores, deciding: Scores) -> GainRange:
+        """The 95% interval. A variant loses nothing by the scores that decide, because it could keep its value."""
+        most = 1.0 if scores.endpoint.is_share and not scores.is_log else _UNBOUNDED
+        low, high = -most, most
+        if len(leads):
+            samples = [leads] if len(leads) >= MIN_UNITS else [leads, self._list_own_gaps(scores)]
+            sd = max((float(sample.std(ddof=1)) for sample in samples if len(sample) > 1), default=most)
+            margin = float(stdtrit(max(*map(len, samples), 2) - 1, 1 - ALPHA / 2)) * sd / len(leads) ** 0.5
+            low, high = -float(leads.mean()) - margin, -float(leads.mean()) + margin
+        if not scores.has_endpoint(deciding.endpoint):
+            return GainRange(low, high)
+        limit = max if infer_better_direction(deciding.endpoint) > 0 else min
+        return GainRange(limit(low, 0.0), limit(high, 0.0))
+
+    def _list_own_gaps(self, scores: Scores) -> Array:
+        """Numbers that vary like the gap between two runs of the chosen cell."""
+        [own] = tabulate_runs([self.chosen], scores.by_run, sorted(self.chosen))
+        gaps = np.array([scores.subtract(value, own[0]) for value in own])
+        return np.asarray(gaps[np.isfinite(gaps)] * 2**0.5)
+
+    def _list_leads(self, cell: RunsByUnit, scores: Scores) -> Array:
+        """The chosen cell minus this one, in the units that both have."""
+        own, other = tabulate_runs([self.chosen, cell], scores.by_run, sorted(self.chosen))
+        leads = np.array(list(map(scores.subtract, own, other, strict=True)))
+        return np.asarray(leads[np.isfinite(leads)])
 
     def _tabulate_leads(self, scores: Scores) -> Array:
         """The chosen cell minus each rival [rivals, units]."""
@@ -134,6 +207,17 @@ class Rivals:
 
     def _list_removed_leads(self, removed: RemovedValue, scores: Scores) -> list[float]:
         return [fmean(removed.measure_lead(run, scores) for run in runs) for _, runs in sorted(self.chosen.items())]
+
+
+def _find_better(leads: Sequence[Array], scores: Scores) -> int | None:
+    """The index of the best rival that beats the chosen cell: in the mean of enough units, or in both of two."""
+    gains = [-infer_better_direction(scores.endpoint) * row for row in leads]
+    better = [
+        index
+        for index, row in enumerate(gains)
+        if len(row) > 1 and (row.mean() if len(row) >= MIN_UNITS else row.min()) > TIE_TOLERANCE
+    ]
+    return max(better, key=lambda index: gains[index].mean(), default=None)
 
 
 def tabulate_runs(cells: Collection[RunsByUnit], by_run: Mapping[str, float], units: Sequence[Unit]) -> Array:

@@ -12,8 +12,13 @@ def list_searches(runs: Runs) -> list[PlannedSearch]:
     return [part.plan["search"] for part in runs.pooled_from or (runs,) if part.plan and "search" in part.plan]
 
 
+def list_searched_settings(runs: Runs) -> set[str]:
+    """They include those that are no axis any more, because only the runs of the best values were kept."""
+    return {setting for search in list_searches(runs) for setting in search["settings"]}
+
+
 def list_searched_axes(runs: Runs) -> tuple[str, ...]:
-    settings = {setting for search in list_searches(runs) for setting in search["settings"]}
+    settings = list_searched_settings(runs)
     return tuple(axis for axis in runs.axes if axis in settings)
 
 

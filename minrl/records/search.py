@@ -4,6 +4,7 @@ A plan lists every trial that its search may need. Whatever shows or stores resu
 `read_needed_plan`, so that the other trials are neither missing nor counted.
 """
 
+import re
 from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import TypedDict, cast
@@ -14,6 +15,7 @@ from minrl.core.values import format_axis_values, pluralize
 from minrl.records.plan import DroppedValue, Plan, SearchOutcome, read_plan
 
 SEARCH_FILE = "search.json"
+FAILED = "failed"  # the fault of a trial that the next run tries again
 
 
 class SearchResult(TypedDict):
@@ -80,6 +82,17 @@ def _hand_over_looks(plan: Plan, unneeded: Collection[str]) -> list[list[str]]:
         seen = {places.get(trial_id) for trial_id in look if trial_id in unneeded}
         looks.append(sorted({*look, *(trial_id for trial_id, place in places.items() if place in seen)}))
     return looks
+
+
+def format_fault(seed: int, fault: str) -> str:
+    """The reason of a value that is out because a trial has diverged, has failed, or has no result."""
+    return f"seed {seed} {fault}"
+
+
+def read_fault(value: DroppedValue) -> str | None:
+    """The fault in `format_fault`; None if the value has only trailed."""
+    match = re.fullmatch(r"seed \S+ (.+)", value["reason"])
+    return match[1] if match else None
 
 
 def describe_dropped_values(dropped: Sequence[DroppedValue]) -> list[str]:

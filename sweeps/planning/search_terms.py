@@ -4,7 +4,7 @@ from enum import IntEnum
 from pathlib import Path
 from typing import NamedTuple
 
-DONE, FAILED = "done", "failed"
+DONE = "done"
 
 
 class TrialEnd(NamedTuple):

@@ -15,8 +15,8 @@ from minrl.analysis.statistics.race import DIVERGED, FIRST_SEEDS, Race, run_race
 from minrl.core.run_score import ACCURACY, MEAN_SCORE
 from minrl.core.values import format_axis_values, parse_scalar
 from minrl.records.plan import DroppedValue, Plan, PlanEntry
-from minrl.records.search import SearchResult
-from minrl.sweeps.planning.search_terms import DONE, FAILED, TrialEnd, Urgency
+from minrl.records.search import FAILED, SearchResult, format_fault
+from minrl.sweeps.planning.search_terms import DONE, TrialEnd, Urgency
 
 NO_RESULT = "had no result"
 
@@ -157,7 +157,7 @@ class VariantRace:
             last_trials = value.trials[num_seeds - 1]
             if drop.leader is None:
                 fault = next(filter(None, (self._find_fault(trial, num_seeds - 1) for trial in last_trials)))
-                reason = f"seed {self._seeds[num_seeds - 1]} {fault}"
+                reason = format_fault(self._seeds[num_seeds - 1], fault)
             else:
                 measure = ACCURACY if self._results[last_trials[0]]["is_share"] else MEAN_SCORE
                 leader = ", ".join(format_axis_values(self._values[drop.leader].values))

@@ -1,10 +1,12 @@
 """Ends a sweep, whether Ray Tune or workers have run it: stores the results, and prints them."""
 
+import logging
 from collections.abc import Sequence
 
 from rich.console import Console
 
 from minrl.core.nonfatal import warn_on_error
+from minrl.records.search import read_search_record
 from minrl.sweeps.planning.ledger import FINISHED_STATES, TrialRow, TrialState
 from minrl.sweeps.planning.trials import get_sweep_cli_argument
 from minrl.sweeps.progress.conclusion import print_sweep_summary
@@ -13,6 +15,8 @@ from minrl.sweeps.progress.sweep_result import describe_sweep
 from minrl.sweeps.running.mlflow_run import finish_mlflow_sweep_run, send_ended_trials
 from minrl.sweeps.running.queue import JobQueue
 from minrl.sweeps.running.repair.leftovers import clean_up_after_trials
+
+log = logging.getLogger(__name__)
 
 
 def finish_sweep(queue: JobQueue, rows: Sequence[TrialRow], console: Console) -> int:
@@ -46,4 +50,17 @@ def finish_sweep(queue: JobQueue, rows: Sequence[TrialRow], console: Console) ->
             is_selection_done=all(row.state in FINISHED_STATES for row in selected),
             is_job=options.is_job,
         )
+    if is_finished and not stop.exit_code and (metric := _find_unusable_search_metric(queue)) is not None:
+        log.error(
+            "no trial could be ranked by search_by: %r. Correct it and run again: finished trials are kept", metric
+        )
+        return 2
     return stop.exit_code or int(any(row.state is TrialState.failed for row in selected))
+
+
+def _find_unusable_search_metric(queue: JobQueue) -> str | None:
+    """Only the logs of a custom trainer show which metrics it has."""
+    if "search" not in queue.record.plan or (record := read_search_record(queue.sweep.sweep_dir)) is None:
+        return None
+    gains = {result["gain"] for result in record["results"].values()}
+    return queue.record.plan["search"]["by"] if gains == {None} else None
