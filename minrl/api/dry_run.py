@@ -24,7 +24,6 @@ from minrl.sweeps.planning.estimate.needs import (
 )
 from minrl.sweeps.planning.estimate.totals import VariantsByEstimate, describe_gpu_cost
 from minrl.sweeps.planning.evaluation_examples import describe_evaluation
-from minrl.sweeps.planning.ledger import FINISHED_STATES
 from minrl.sweeps.planning.trials import (
     PlannedTrial,
     collect_base_model_configs,
@@ -41,7 +40,7 @@ from minrl.sweeps.running.local_limits import (
     find_local_memory_limit,
 )
 from minrl.sweeps.running.options import RunOptions
-from minrl.sweeps.running.plan_report import PlanReport, count_trials, format_search_range
+from minrl.sweeps.running.plan_report import PlanReport, count_trials, count_work
 from minrl.sweeps.running.planned_sweep import PlannedSweep
 from minrl.sweeps.running.runner import Runner
 from minrl.sweeps.running.submission import Submission
@@ -78,7 +77,7 @@ class DryRunner(RayTuneRunner):
         """The sweep may be meant for another machine, so `print_forecast` only warns of what this one lacks."""
 
     def print_plan(self, sweep: PlannedSweep, report: PlanReport) -> None:
-        console, rows, to_run = self.console, sweep.needed_rows, sweep.to_train
+        console, rows = self.console, sweep.needed_rows
         with warn_on_error("the description of the sweep"):
             title = f"{sweep.spec.name}: {count_trials(sweep)}, {format_state_counts(rows)}"
             console.print(title, style="bold")
@@ -87,16 +86,11 @@ class DryRunner(RayTuneRunner):
             bases = describe_base_models(collect_base_model_configs(sweep.trials), sweep.bases_dir)
             for line in filter(None, (*report.lines, description, bases)):
                 console.print(line, soft_wrap=True)
-        num_evaluated = sweep.num_to_evaluate
-        num_done = sum(row.state in FINISHED_STATES for row in rows)
-        num_reused = len(sweep.to_run) - len(to_run) - num_evaluated
-        done = f"{num_done} done" + (f", {num_reused} done in other sweeps" if num_reused else "")
-        evaluated = f"{num_evaluated} to evaluate, " if num_evaluated else ""
-        num_to_run = format_search_range(*map(len, sweep.bound_search(sweep.select_untrained(sweep.unfinished))))
-        console.print(f"{num_to_run} to run, {evaluated}{done}; nothing was written")
+        work = count_work(sweep)
+        console.print(f"{work.to_run}{work.to_evaluate}, {work.num_done} done{work.reused}; nothing was written")
 
     def print_forecast(self, sweep: PlannedSweep) -> None:
-        from minrl.sweeps.planning.power.seeds import has_enough_seeds, warn_if_too_few_seeds  # they need NumPy
+        from minrl.sweeps.planning.power.seeds import has_enough_seeds  # it needs NumPy
 
         console, options, target_machine, details = self.console, self.options, self._machine, self._details
         trials, rows, to_run = sweep.trials, sweep.needed_rows, sweep.to_train
@@ -111,12 +105,9 @@ class DryRunner(RayTuneRunner):
         else:
             with warn_on_error("the estimate of memory and disk space"):
                 needs = _print_resource_estimates(sweep, options, sweep.missing, target_machine, details, console)
-        if to_run:
+        if to_run and details:
             with warn_on_error("the power estimate"):
-                if details:
-                    _print_power_analysis(sweep, options.uri, console)
-                else:
-                    warn_if_too_few_seeds(sweep.spec, trials, console)
+                _print_power_analysis(sweep, options.uri, console)
         with warn_on_error("the table of trials"):
             console.print(render_status_matrix(rows, console.width))
             print_dropped_values(sweep.search.record["outcome"]["dropped"] if sweep.search else [], console)

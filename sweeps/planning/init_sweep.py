@@ -112,10 +112,12 @@ def _write_pilot_file(original: SweepSpec, spec: SweepSpec, file: Path, console:
 
 def _print_statistical_power(spec: SweepSpec, trials: Sequence[PlannedTrial], console: Console) -> None:
     from minrl.sweeps.planning.power.noise import find_similar_runs  # only here, because pandas is slow to import
+    from minrl.sweeps.planning.power.seeds import warn_if_too_few_seeds
     from minrl.sweeps.planning.power.summary import print_power_analysis
 
     console.print()
     runs_dir = Path(default_runs_directory()).expanduser()
+    warn_if_too_few_seeds(spec, trials, console)
     print_power_analysis(spec, trials, find_similar_runs(spec, runs_dir), console)
 
 

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from minrl.records.origin import Origin, read_origin
-from minrl.sweeps.planning.ledger import TrialRow, TrialState
+from minrl.sweeps.planning.ledger import MAIN_RESULT, TrialRow, TrialState
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.planning.work_sources import WorkSource
 
@@ -33,6 +33,16 @@ class MatchedTrial:
     def is_trained(self) -> bool:
         """Whether its training has ended, here or elsewhere."""
         return self.row.is_trained or self.is_elsewhere
+
+    @property
+    def pending_evaluations(self) -> tuple[str, ...]:
+        """Those that it lacks, and gets from its saved models, if its training has ended here or elsewhere."""
+        trial = self.trial
+        if not self.is_elsewhere or trial.elsewhere is None:
+            return self.row.pending_evaluations
+        wanted = trial.evaluations if trial.has_weights else ()
+        known = {result.key for result in trial.elsewhere.list_results()} if wanted else set()
+        return tuple(evaluation.name or MAIN_RESULT for evaluation in wanted if evaluation.key not in known)
 
     @property
     def trained_folder(self) -> Path | None:

@@ -114,6 +114,8 @@ class PlanComparison:
             return TrialChange(row, PlanAction.evaluate, f"{', '.join(row.pending_evaluations)}, from the saved models")
         if match.source in (WorkSource.this_sweep, WorkSource.other_name):
             return _describe_started_trial(trial, row, source)
+        if trial.elsewhere is not None and (pending := ", ".join(match.pending_evaluations)):
+            return TrialChange(row, PlanAction.evaluate, f"{pending}, from the saved models in {trial.elsewhere.name}")
         if trial.elsewhere is not None:
             return TrialChange(row, PlanAction.keep, f"done in {trial.elsewhere.name}")
         if previous is None:

@@ -65,12 +65,32 @@ def build_plan_report(sweep: PlannedSweep, options: RunOptions) -> PlanReport:
     return PlanReport(lines, description, counts)
 
 
+class WorkCounts(NamedTuple):
+    """The trials by what is left to do. Each text is empty without such trials, except for `to_run`."""
+
+    num_done: int
+    reused: str
+    to_run: str
+    to_evaluate: str
+
+
+def count_work(sweep: PlannedSweep) -> WorkCounts:
+    trained = [match for match in sweep.matches if match.is_trained and sweep.has_to_run(match.row)]
+    num_evaluated = sum(bool(match.pending_evaluations) for match in trained)
+    num_reused = len(trained) - num_evaluated
+    untrained = sweep.bound_search(sweep.select_untrained(sweep.unfinished))
+    return WorkCounts(
+        num_done=sum(row.state in FINISHED_STATES for row in sweep.needed_rows),
+        reused=f", {num_reused} done in other sweeps" if num_reused else "",
+        to_run=f"{format_search_range(*map(len, untrained))} to run",
+        to_evaluate=f", {num_evaluated} to evaluate" if num_evaluated else "",
+    )
+
+
 def print_plan(sweep: PlannedSweep, report: PlanReport, console: Console) -> None:
-    num_done = sum(row.state in FINISHED_STATES for row in sweep.needed_rows)
-    num_evaluated = sweep.num_to_evaluate
-    evaluated = f", {num_evaluated} to evaluate" if num_evaluated else ""
-    to_run = format_search_range(*(len(trials) - num_evaluated for trials in sweep.bound_search(sweep.unfinished)))
-    console.print(f"{sweep.spec.name}: {count_trials(sweep)}, {num_done} done before, {to_run} to run{evaluated}")
+    work = count_work(sweep)
+    counts = f"{work.num_done} done before{work.reused}, {work.to_run}{work.to_evaluate}"
+    console.print(f"{sweep.spec.name}: {count_trials(sweep)}, {counts}", soft_wrap=True)
     for line in (*report.lines, report.description):
         console.print(line, soft_wrap=True)
 
@@ -106,6 +126,11 @@ def print_plan_warnings(sweep: PlannedSweep, options: RunOptions, console: Conso
     """Prints what may be a mistake in the trials that have to run."""
     with warn_on_error("the search for warnings"):
         print_setting_warnings(sweep.to_run, console, trains_here=not options.trains_elsewhere)
+    if sweep.to_train and sweep.choices.single is None:
+        with warn_on_error("the count of seeds"):
+            from minrl.sweeps.planning.power.seeds import warn_if_too_few_seeds  # it needs SciPy
+
+            warn_if_too_few_seeds(sweep.spec, sweep.trials, console)
     _print_archive_misses(sweep, console)
 
 

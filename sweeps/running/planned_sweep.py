@@ -156,11 +156,6 @@ class PlannedSweep:
         ]
 
     @property
-    def num_to_evaluate(self) -> int:
-        """How many of `to_run` are trained, and only lack a named evaluation."""
-        return sum(row.is_trained and self.has_to_run(row) for row in self.rows)
-
-    @property
     def is_finished(self) -> bool:
         return all(row.state in FINISHED_STATES for row in self.needed_rows)
 

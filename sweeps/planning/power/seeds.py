@@ -1,4 +1,4 @@
-"""Counts the seeds of a sweep, and warns if they are too few. Every dry run needs this, so it imports no pandas."""
+"""Counts the seeds of a sweep, and warns if they are too few. Every sweep needs this, so it imports no pandas."""
 
 from collections.abc import Sequence
 

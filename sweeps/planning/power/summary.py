@@ -28,7 +28,7 @@ from minrl.sweeps.planning.power.noise import (
     measure_seed_noise,
 )
 from minrl.sweeps.planning.power.pilot import advise_after_pilot, describe_pilot, evaluate_pilot, explain_unusable_pilot
-from minrl.sweeps.planning.power.seeds import count_independent_seeds, has_enough_seeds, warn_if_too_few_seeds
+from minrl.sweeps.planning.power.seeds import count_independent_seeds, has_enough_seeds
 from minrl.sweeps.planning.power.statements import (
     CONTROL,
     MAX_STEPS,
@@ -54,7 +54,6 @@ def print_power_analysis(
     similar_runs: runs that may show the noise, best first.
     Returns those that it has used, or None if it assumes the noise.
     """
-    warn_if_too_few_seeds(spec, trials, console)
     if not has_enough_seeds(trials):
         return None
     num_seeds = count_independent_seeds(trials)

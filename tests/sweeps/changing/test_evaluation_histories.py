@@ -225,3 +225,22 @@ def test_a_grader_of_an_evaluation_gives_a_verdict_on_variants_with_other_reward
 
     assert list_failed_conditions("warm") == []
     assert "correct" in str(list_failed_conditions("inherited"))
+
+
+@pytest.mark.parametrize("has_custom_trainer", [False, True], ids=["minrl", "custom"])
+def test_a_dry_run_counts_copied_trials_as_the_sweep_does(tmp_path, monkeypatch, has_custom_trainer):
+    project = EvaluatedProject(tmp_path, monkeypatch, has_custom_trainer, min)
+    project.state = replace(project.state, seeds=(0,))
+    project.submit()
+    num_trials = len(project.rows())
+    for name, temperature, expected in [
+        ("same", TEMPERATURES[0], f"{num_trials} done in other sweeps"),
+        ("edited", TEMPERATURES[1], f"0 to run, {num_trials} to evaluate"),
+    ]:
+        project.evaluations = Evaluations(((NAMES[0], temperature),))
+        project.save()
+        project.write("week.yaml", (project.folder / "week.yaml").read_text().replace("name: week", f"name: {name}"))
+        for option in ("--dry-run", "--offline"):
+            printed = project.minrl("sweep", "week.yaml", "--allow-command", option)
+            assert expected in printed
+            assert "0 to run" in printed

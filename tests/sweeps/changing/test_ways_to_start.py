@@ -32,6 +32,14 @@ def test_each_way_warns_of_the_same_settings(study, reward):
     assert counts == dict.fromkeys(printed, int(reward == "zero_one"))
 
 
+@pytest.mark.parametrize("way", [lambda study: by_sweep(study, "--dry-run"), by_worker], ids=["dry run", "worker"])
+@pytest.mark.parametrize("seeds", [[0, 1], [0, 1, 2]])
+def test_too_few_seeds_get_one_warning(study, way, seeds):
+    study.seeds, study.settings["trainer.steps"] = seeds, 1
+    study.save()
+    assert way(study).count("seeds cannot show any difference") == (len(seeds) == 2)
+
+
 def test_a_late_worker_records_a_submission_only_if_it_changes_the_study(study, monkeypatch):
     study.submit()
     monkeypatch.setattr("minrl.sweeps.running.plan_report.describe_setup", lambda trials: "as a later release says")
