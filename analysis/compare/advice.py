@@ -19,7 +19,7 @@ from minrl.analysis.compare.more_seeds import (
 )
 from minrl.analysis.compare.percentage_points import percentage_point_size
 from minrl.analysis.compare.ranking import AdjustedDifference
-from minrl.analysis.measures.statuses import FAILED_STATUSES, CompletionStatus
+from minrl.analysis.measures.statuses import FAILED_STATUSES, PENDING_STATUSES
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core.values import pluralize
@@ -56,7 +56,7 @@ def suggest_next_step(ranked: AdjustedDifference, seconds: float | None = None) 
     `forecast_new_seeds`.
     """
     difference = ranked.difference
-    if any(run.condition in (CompletionStatus.unfinished, CompletionStatus.missing) for run in difference.accounts):
+    if any(run.condition in PENDING_STATUSES for run in difference.accounts):
         return NextStep(NextStepKind.finish, f"finish the planned runs of {difference.of} and {difference.against}.")
     if ranked.is_clear or difference.estimate is None:
         return None

@@ -86,6 +86,7 @@ from minrl.analysis.runs.searches import list_searches
 from minrl.analysis.runs.tuning import has_tuning_runs, list_tuned_variants, reject_tuning_runs
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT, add_untrained_variant
 from minrl.core.errors import ConfigError, did_you_mean
+from minrl.records.plan import EMPTY_PLAN
 
 __all__ = ["Comparisons", "NoPairError", "PairedDifference", "compare_variants"]
 
@@ -393,6 +394,11 @@ class Comparisons:
         if endpoint not in ENDPOINTS and not is_logged(endpoint, runs.logged) and not is_mean:
             if endpoint in PAIR_ENDPOINTS:
                 raise ConfigError(f"{endpoint!r} has no value for a single run: test it in a claims file")
+            if endpoint in (runs.plan or EMPTY_PLAN).get("evaluations", {}):
+                raise ConfigError(
+                    f"the evaluation {endpoint!r} has failed or not run, so no trial has a result: "
+                    f"`minrl status {runs.sweep}` shows why"
+                )
             known_names = [*ENDPOINTS, *runs.logged, *METRIC_ALIASES, *runs.declared.names, *self.benchmarks]
             suggestion = did_you_mean(endpoint, known_names, most=3)
             hint = f"{suggestion}; endpoints: {', '.join(ENDPOINTS)}"

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.measures.collapses import Collapse
-from minrl.analysis.measures.statuses import CompletionStatus, format_status_counts
+from minrl.analysis.measures.statuses import PENDING_STATUSES, CompletionStatus, format_status_counts
 from minrl.analysis.runs import UNTRAINED_SUFFIX
 from minrl.analysis.runs.replicates import format_seed_ranges
 
@@ -72,10 +72,11 @@ def has_one_run_per_cell(accounts: Sequence[RunUsage]) -> bool:
 
 def drop_pending_runs(accounts: Sequence[RunUsage]) -> list[RunUsage]:
     """Leaves out unfinished trials and their waiting partners, for views that have one line on all of them."""
-    pending = (CompletionStatus.unfinished, CompletionStatus.missing)
-    seeds = {run.seed for run in accounts if run.condition in pending}
+    seeds = {run.seed for run in accounts if run.condition in PENDING_STATUSES}
     return [
-        run for run in accounts if run.condition not in pending and not (run.unused == NO_PARTNER and run.seed in seeds)
+        run
+        for run in accounts
+        if run.condition not in PENDING_STATUSES and not (run.unused == NO_PARTNER and run.seed in seeds)
     ]
 
 

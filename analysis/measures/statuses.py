@@ -15,12 +15,14 @@ from minrl.analysis.runs.frames import format_grid_cell
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
+from minrl.records.reevaluation import EVALUATION_FAILED
 
 
 class CompletionStatus(StrEnum):
     """What became of a run, in the order used in messages.
 
     no_value: it has ended, but lacks the compared metric.
+    evaluation_failed: it is trained, but the command `evaluate` has failed.
     missing: it is planned, but has not started.
     not_run: the other variant has this seed, and this one has no such run or plan.
     not_evaluated: it has no final evaluation, which trials need not have.
@@ -31,6 +33,7 @@ class CompletionStatus(StrEnum):
     ended_early = "ended early"
     no_value = "without a value"
     unfinished = "not finished"
+    evaluation_failed = EVALUATION_FAILED
     missing = "missing"
     not_run = "not run"
     not_evaluated = "not evaluated"
@@ -38,6 +41,7 @@ class CompletionStatus(StrEnum):
     complete = "complete"
 
 
+PENDING_STATUSES = (CompletionStatus.unfinished, CompletionStatus.evaluation_failed, CompletionStatus.missing)
 FAILED_STATUSES = (
     CompletionStatus.diverged,
     CompletionStatus.stopped,
@@ -67,10 +71,13 @@ def find_run_statuses(histories: RunHistories) -> dict[str, CompletionStatus]:
 def _compute_run_statuses(histories: RunHistories) -> dict[str, CompletionStatus]:
     state, last = histories.states, histories.last.to_numpy()
     has_ended = np.isin(state, ("done", "failed")) | histories.is_unplanned.to_numpy()
+    reasons = zip(histories.runs.read_column("run_id"), histories.runs.read_column("finish_reason"), strict=True)
+    unevaluated = {run for run, reason in reasons if str(reason) == EVALUATION_FAILED}
     rules = {
         CompletionStatus.diverged: state == "diverged",
         CompletionStatus.on_target: histories.on_target.to_numpy(),
         CompletionStatus.stopped: histories.stopped.to_numpy(),
+        CompletionStatus.evaluation_failed: [run in unevaluated for run in histories.run_ids],
         CompletionStatus.unfinished: ~has_ended,
         CompletionStatus.no_value: np.isnan(last),
         CompletionStatus.ended_early: (state != "done") | (last < histories.horizon.to_numpy()),

@@ -16,6 +16,7 @@ from minrl.analysis.runs.frames import format_grid_cell
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.values import join_truncated
 from minrl.records.plan import EMPTY_PLAN, PlanEntry
+from minrl.records.reevaluation import EVALUATION_FAILED, TO_EVALUATE
 
 COLUMNS = ["variant", "point", "seed", "trial_id", "standing", "step", "steps", "last_point", "reason"]
 
@@ -74,8 +75,10 @@ def describe_unfinished_trials(runs: Runs) -> str | None:
     if (table["standing"] == RunState.done).all():
         return None
     parts = []
-    for state in RunState:
-        trials = table[table["standing"] == state]
+    lacks_result = (table["standing"] == RunState.interrupted) & table["reason"].isin([TO_EVALUATE, EVALUATION_FAILED])
+    shown = table["standing"].mask(lacks_result, table["reason"])
+    for state in (*RunState, TO_EVALUATE, EVALUATION_FAILED):
+        trials = table[shown == state]
         if state is not RunState.done and len(trials):
             reasons = sorted(set(trials["reason"].dropna())) if state is RunState.stopped else []
             reason_text = f": {join_truncated(reasons, 2, ', ')}" if reasons else ""

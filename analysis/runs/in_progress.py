@@ -15,12 +15,12 @@ from minrl.analysis.runs.upgrade import StoredSweep
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import pluralize
-from minrl.records.directory import LifecycleState, TrialRecord
+from minrl.records.directory import EVALUATING_DIR, LifecycleState, TrialRecord
 from minrl.records.earlier_ends import find_earlier_end, list_earlier_end_steps
 from minrl.records.plan import EMPTY_PLAN, Plan, PlanEntry
 from minrl.records.planned_results import HEADLINE, PlannedResults
-from minrl.records.reevaluation import list_missing_evaluations
-from minrl.records.repair import find_record_damage
+from minrl.records.reevaluation import EVALUATION_FAILED, TO_EVALUATE, list_missing_evaluations
+from minrl.records.repair import find_record_damage, read_status_despite_loss
 from minrl.records.stop_request import read_stop_request
 from minrl.records.tracking.contents import final_state_tags
 
@@ -58,7 +58,9 @@ def _apply_planned_trial(run: StoredRun, trial: PlanEntry | None, folder: Path |
             return _mark_as_waiting(run, _WAITS_AT_STEP + steps)
     key = PlannedResults.from_entry(trial).keys.get(HEADLINE)
     if is_done and folder is not None and key and list_missing_evaluations(TrialRecord(folder), {HEADLINE: key}):
-        return _mark_as_waiting(run, "waits for its evaluation")  # its curve must not stand in for that result
+        job = read_status_despite_loss(TrialRecord(folder / EVALUATING_DIR))
+        has_failed = job is not None and job.state is LifecycleState.failed
+        return _mark_as_waiting(run, EVALUATION_FAILED if has_failed else TO_EVALUATE)  # its curve is not that result
     return run
 
 

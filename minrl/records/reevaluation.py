@@ -26,6 +26,7 @@ if TYPE_CHECKING:  # it brings pyarrow
     from minrl.records.samples import ResponseRow
 
 FINAL_EVAL_FILE = "evaluation.json"
+TO_EVALUATE, EVALUATION_FAILED = "to evaluate", "evaluation failed"  # for a finished trial that lacks a result
 
 
 @dataclass(frozen=True)

@@ -31,6 +31,7 @@ from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.evaluation.named import FINAL_SETTINGS, apply_evaluation_settings, list_task_modules
 from minrl.trainer.evaluation.planned import KnownResult, PlannedEvaluation
+from minrl.trainer.evaluation.result_files import ResultFiles
 from minrl.trainer.evaluation.settings import list_modules_in_overrides
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX, hash_trial_inputs
 from minrl.trainer.trial.evaluation_check import check_evaluation, find_trained_problems
@@ -72,7 +73,14 @@ class EvaluationResolver:
                 self._by_point[point] = trial.trainer.plan_evaluations(
                     trial.recipe, trial.identity.variant, self._named
                 )
-        return self._by_point[point]
+        # A resumed submission has its keys, which may be those of results with another spelling.
+        submitted = {own.name: own for own in trial.evaluations}
+        return [
+            replace(own, key=submitted[own.name].key)
+            if own.name in submitted and own.measures(submitted[own.name].measured)
+            else own
+            for own in self._by_point[point]
+        ]
 
 
 def list_known_results(trial: Path) -> list[KnownResult]:
@@ -82,7 +90,12 @@ def list_known_results(trial: Path) -> list[KnownResult]:
     except DamagedError:
         return []
     return [
-        KnownResult(result.key, tuple(result.asked.get("overrides", ())), result.asked.get("evaluation"))
+        KnownResult(
+            result.key,
+            tuple(result.asked.get("overrides", ())),
+            result.asked.get("evaluation"),
+            ResultFiles.from_request(result.asked),
+        )
         for result in stored
         if result.key is not None
     ]

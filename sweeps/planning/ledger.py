@@ -36,7 +36,9 @@ from minrl.records.place import TrialPlace, read_trial_place
 from minrl.records.plan import EMPTY_PLAN, DroppedValue, Plan, PlanEntry, find_plan_file, list_sweep_folders, read_plan
 from minrl.records.planned_results import PlannedResults
 from minrl.records.reevaluation import (
+    EVALUATION_FAILED,
     FINAL_EVAL_FILE,
+    TO_EVALUATE,
     list_missing_evaluations,
     read_final_metrics,
 )
@@ -64,7 +66,6 @@ class TrialState(StrEnum):
     failed = "failed"
 
 
-TO_EVALUATE, EVALUATION_FAILED = "to evaluate", "evaluation failed"
 MAIN_RESULT = "final result"  # among the pending evaluations: that of a custom trainer's command `evaluate`
 FINISHED_STATES = tuple(map(TrialState, keys.ENDED))
 FINISHED_OR_FAILED = (*FINISHED_STATES, TrialState.failed)

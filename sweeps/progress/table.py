@@ -12,8 +12,9 @@ from minrl.core.terminal import escape_unprintable
 from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.core.values import join_truncated
 from minrl.records.plan import DroppedValue
+from minrl.records.reevaluation import EVALUATION_FAILED, TO_EVALUATE
 from minrl.records.search import describe_dropped_values
-from minrl.sweeps.planning.ledger import EVALUATION_FAILED, TO_EVALUATE, TrialRow, TrialState
+from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.planning.plan_changes import format_trial_names
 from minrl.sweeps.progress.matrix import (
     STATE_COLOURS,

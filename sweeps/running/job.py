@@ -122,6 +122,11 @@ class TrialJob:
         """The id of the base model that the driver trains for this trial; None if it starts from a given model."""
         return self.base if needs_base_training(self.config.model) else None
 
+    def is_only_evaluated(self, folder: Path) -> bool:
+        """Whether the job has evaluations, and its trial in this folder has finished training."""
+        status = read_status_despite_loss(TrialRecord(folder)) if self.evaluations else None
+        return status is not None and status.state.final and not has_more_steps(status, self.config.trainer.steps)
+
 
 class TrialRunner:
     """Runs one job step by step, with its trainer.
@@ -187,9 +192,7 @@ class TrialRunner:
                 sync_sweep_to_mlflow(self._job.tracking, self._job.identity.sweep, [record])
 
     def _is_only_evaluated(self) -> bool:
-        """Whether the job has evaluations, and its trial has finished training."""
-        status = read_status_despite_loss(TrialRecord(self._storage.path)) if self._job.evaluations else None
-        return status is not None and status.state.final and not has_more_steps(status, self._job.config.trainer.steps)
+        return self._job.is_only_evaluated(self._storage.path)
 
     def step(self) -> dict[str, Any]:
         """Takes the next step. The result has ``done`` after the last one, and perhaps `ERROR_KEY` or `REQUEUE_KEY`.

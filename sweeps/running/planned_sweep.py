@@ -45,7 +45,8 @@ from minrl.sweeps.storage.other_sweeps import OtherSweepTrial, find_finished_els
 from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.sweeps.storage.trial_reuse import find_reusable_trials
-from minrl.trainer.evaluation.planned import adopt_stored_key
+from minrl.trainer.evaluation.planned import KnownResult, adopt_stored_key
+from minrl.trainer.evaluation.result_files import PresentFiles
 
 if TYPE_CHECKING:
     from minrl.sweeps.storage.archived_trials import ArchivedTrial
@@ -222,20 +223,25 @@ def attach_evaluations(sweep: PlannedSweep, storage: Storage, missing: list[str]
     if not any(by_trial):
         return replace(sweep, trials=[replace(trial, evaluations=()) for trial in sweep.trials])
     trials = []
-    for match, planned in zip(sweep.matches, by_trial, strict=True):
-        trial, folder, known = match.trial, match.trained_folder, []
-        if trial.elsewhere is not None:
-            known = trial.elsewhere.list_results()
-        elif folder is not None:
-            known = list_known_results(folder)
+    known_by_trial = [_list_results(match) for match in sweep.matches]
+    outputs = {name for known in known_by_trial for result in known for name in result.files.written}
+    present = PresentFiles(sweep.trials[0].files.root, outputs)
+    for match, planned, known in zip(sweep.matches, by_trial, known_by_trial, strict=True):
+        trial, folder = match.trial, match.trained_folder
         has_weights = not match.is_trained or (folder is not None and storage.has_saved_models(folder))
-        adopted = tuple(adopt_stored_key(evaluation, trial.recipe, known) for evaluation in planned)
+        adopted = tuple(adopt_stored_key(evaluation, trial.recipe, known, present) for evaluation in planned)
         known_keys = {result.key for result in known}
         lacking = tuple(
             evaluation.name for evaluation in adopted if not has_weights and evaluation.key not in known_keys
         )
         trials.append(replace(trial, evaluations=adopted, has_weights=has_weights, unreachable_results=lacking))
     return replace(sweep, trials=trials, evaluations=evaluations)
+
+
+def _list_results(match: MatchedTrial) -> list[KnownResult]:
+    if match.trial.elsewhere is not None:
+        return match.trial.elsewhere.list_results()
+    return [] if match.trained_folder is None else list_known_results(match.trained_folder)
 
 
 def _retrain_chosen_trials(

@@ -402,8 +402,9 @@ class JobQueue:
         self._stepped.discard(name)
 
     def record_failure(self, name: str, error: str) -> None:
-        """Records the failure of a running job. It counts only before the job's first step."""
-        if name not in self._stepped:
+        """Records the failure of a running job. It counts only before a first step, so never for an evaluation."""
+        job = self.running[name]
+        if name not in self._stepped and not job.is_only_evaluated(job.path):
             self._record_start(name, StartOutcome.failed, error)
 
     def forget_failures(self, name: str) -> None:

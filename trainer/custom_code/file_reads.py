@@ -10,7 +10,7 @@ import re
 import sys
 import sysconfig
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cache, lru_cache
 from types import CodeType, FrameType, FunctionType, ModuleType
@@ -73,15 +73,19 @@ def import_recorded(importer: Callable[[], ModuleType]) -> ModuleType:
     return module
 
 
-def list_loaded_files() -> dict[str, FileRead]:
-    """The custom modules of this process and the files that they have read, by path. Their outputs are left out."""
+def list_loaded_files(skipped_modules: Collection[str] = ()) -> dict[str, FileRead]:
+    """The custom modules of this process and the files that they have read, by path. Their outputs are left out.
+
+    skipped_modules: the real paths of modules that do not count.
+    """
     imported = _list_imported_files()
     if parent := next((module for module in recorded_reads.copy() if module in imported), None):
         for access in take_child_accesses():
             _record_child_access(recorded_reads[parent], access)
-    reads = (
-        read for module, files in recorded_reads.copy().items() if module in imported for read in files.copy().items()
-    )
+    modules = [module for module in recorded_reads.copy() if module in imported]
+    if skipped_modules:
+        modules = [module for module in modules if os.path.realpath(module) not in skipped_modules]
+    reads = (read for module in modules for read in recorded_reads[module].copy().items())
     by_age = sorted(reads, key=lambda read: read[1].stamp or ())
     return {path: read for path, read in by_age if path not in _written}
 

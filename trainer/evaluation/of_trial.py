@@ -26,6 +26,7 @@ from minrl.trainer.evaluation.final import (
     final_evaluation_seed,
     save_final_evaluation,
 )
+from minrl.trainer.evaluation.result_files import ResultFiles
 from minrl.trainer.evaluation.sampling import LoadedModel, evaluate_model
 from minrl.trainer.evaluation.saved_responses import iter_response_rows, select_saved_problems
 from minrl.trainer.evaluation.size import EvaluationSize
@@ -65,9 +66,17 @@ def select_problems(evaluation: Evaluation, task: Task) -> Sequence[Problem]:
 
 
 def evaluate_trial_models(
-    evaluation: Evaluation, models: TrialModels, problems: Sequence[Problem], folder: TrialRecord, size: EvaluationSize
+    evaluation: Evaluation,
+    models: TrialModels,
+    problems: Sequence[Problem],
+    folder: TrialRecord,
+    size: EvaluationSize,
+    describe_files: Callable[[], ResultFiles] = ResultFiles,
 ) -> None:
-    """Runs the evaluation for all `models`, and stores its result in `folder`, described by `size`."""
+    """Runs the evaluation for all `models`, and stores its result in `folder`, described by `size`.
+
+    describe_files: is called at the end. The planned evaluation needs none, because the trial's origin has its files.
+    """
     sampling, by_set, power = evaluation.sampling, evaluation.problems.mean_of_sets, models.average_power
     saved = select_saved_problems(problems, models.record_problems)
 
@@ -108,6 +117,7 @@ def evaluate_trial_models(
             responses += rows if sampling.temperature != 0 else []
         except ConfigError as error:
             models.warn(describe_greedy_error(error, is_base=True))
+    size = replace(size, request={**size.request, **describe_files().to_request()})
     left_out = len(evaluation.problems.left_out)
     save_final_evaluation(folder, models.step, last, size, seconds, averaged, base, greedy, by_set, left_out, responses)
 

@@ -17,11 +17,13 @@ from minrl.records.planned_results import make_result_key
 from minrl.records.upgrade import upgrade_evaluation_settings
 from minrl.trainer.custom_code.task_loading import canonical_task_name, import_task_class
 from minrl.trainer.evaluation.named import override_evaluation, resolve_evaluation, unify_setting_names
+from minrl.trainer.evaluation.result_files import PresentFiles, ResultFiles
 from minrl.trainer.evaluation.settings import is_dataset_task
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX
 from minrl.trainer.recording.recipes import Recipe, replace_paths_by_hashes
 
 _TRAINING_PARAMS = ("train", "solution")  # of the tasks for data files. With held-out sets, no evaluation reads them
+_SUFFIX_SIGN = "+"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -38,6 +40,10 @@ class PlannedEvaluation(NamedEvaluation):
     measured: Mapping[str, Any] = field(default_factory=dict, repr=False)
     former_key: str = ""
 
+    def measures(self, measured: Mapping[str, Any]) -> bool:
+        """Whether a stored result with this `measured` is one of the same evaluation."""
+        return hash_json(measured) == hash_json(self.measured)
+
     def describe_request(self) -> dict[str, Any]:
         """What is stored with its result."""
         described = {"name": self.name, "key": self.key, "evaluation": self.measured}
@@ -51,6 +57,7 @@ class KnownResult(NamedTuple):
     key: str
     settings: tuple[str, ...]
     measured: Mapping[str, Any] | None = None
+    files: ResultFiles = ResultFiles()
 
 
 def plan_evaluation_of_trial(named: NamedEvaluation, trial: Recipe) -> PlannedEvaluation:
@@ -70,20 +77,31 @@ def plan_evaluation_of_trial(named: NamedEvaluation, trial: Recipe) -> PlannedEv
     )
 
 
-def adopt_stored_key(planned: PlannedEvaluation, trial: Recipe, stored: Collection[KnownResult]) -> PlannedEvaluation:
+def adopt_stored_key(
+    planned: PlannedEvaluation, trial: Recipe, stored: Collection[KnownResult], present: PresentFiles
+) -> PlannedEvaluation:
     """The evaluation with the key of a stored result that has measured the same, although its key was made otherwise.
 
     Earlier releases hashed the text of the settings, and each user masks a guessed secret with another hash.
+    If all such results have read a file that was edited since, the key gets a suffix with which no result has it.
     """
-    if any(result.key == planned.key for result in stored):
-        return planned
-    same = (result for result in stored if _has_measured(result, planned, trial))
-    return replace(planned, key=next((result.key for result in same), planned.key))
+    plain_key = _remove_suffix(planned.key)
+    same = [
+        result for result in stored if _remove_suffix(result.key) == plain_key or _has_measured(result, planned, trial)
+    ]
+    edits = {result.key: present.find_edits(result.files) for result in same}
+    if valid := [key for key, edited in edits.items() if not edited]:
+        return replace(planned, key=planned.key if planned.key in valid else valid[0])
+    return replace(planned, key=f"{plain_key}{_SUFFIX_SIGN}{hash_json(edits)}") if edits else planned
+
+
+def _remove_suffix(key: str) -> str:
+    return key.partition(_SUFFIX_SIGN)[0]
 
 
 def _has_measured(result: KnownResult, planned: PlannedEvaluation, trial: Recipe) -> bool:
     if result.measured is not None:
-        return hash_json(result.measured) == hash_json(planned.measured)
+        return planned.measures(result.measured)
     if planned.value is None:
         return result.key == planned.former_key
     # Only with the planned data, code and left-out problems do these settings give the result's key.

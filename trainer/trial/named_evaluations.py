@@ -29,6 +29,7 @@ from minrl.trainer.evaluation.evaluated_model import EvaluatedModel, require_sav
 from minrl.trainer.evaluation.of_trial import TrialModels, Weights, evaluate_trial_models, select_problems
 from minrl.trainer.evaluation.planned import PlannedEvaluation
 from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
+from minrl.trainer.evaluation.result_files import describe_loaded_files
 from minrl.trainer.evaluation.rules import ModelRules, has_episode_rules
 from minrl.trainer.evaluation.sampling import LoadedModel, load_saved_model
 from minrl.trainer.evaluation.settings import check_fits_context_length, replace_unusable_vllm
@@ -62,9 +63,9 @@ def evaluate_trial(record: TrialRecord, planned: PlannedEvaluation, bases_dir: P
             _warn_about_task(record, config, task)
             models = _open_saved_models(record, config, task, problems, status.step, bases_dir, samplers)
             folder = choose_result_folder(record, planned.name, planned.key)
-            evaluate_trial_models(
-                evaluation, models, problems, folder, replace(size, request=planned.describe_request())
-            )
+            size = replace(size, request=planned.describe_request())
+            describe_files = partial(describe_loaded_files, config, record.path)
+            evaluate_trial_models(evaluation, models, problems, folder, size, describe_files)
 
 
 def _warn_about_task(record: TrialRecord, config: TrialConfig, task: Task) -> None:

@@ -26,6 +26,7 @@ from minrl.records.directory import TrialRecord
 from minrl.records.origin import ABSENT, UNKNOWN_VERSION, Origin, read_origin, start_histories, write_origin
 from minrl.sweeps.trainers.custom.command_files import list_command_files, list_command_paths
 from minrl.sweeps.trainers.custom.open_calls import create_report, has_kernel_support
+from minrl.trainer.evaluation.result_files import ResultFiles
 from minrl.trainer.recording.origin_recorder import (
     LIBRARIES,
     describe_gpu,
@@ -60,6 +61,7 @@ class CommandOrigin:
 
     Attributes:
         report: The descriptor for the guard's report. None if the command is not to be watched.
+        result_files: The further files that only `evaluate` has used. They belong to its result, and not to the origin.
     """
 
     def __init__(self, config: TrialConfig, record: TrialRecord, command: str | None, step: int) -> None:
@@ -75,6 +77,8 @@ class CommandOrigin:
         stored = read_origin(record.path) or Origin()
         self._earlier = stored if step else Origin(written=stored.written)
         self._in_result_key: set[str] = set()  # the files that only `evaluate` names. Each result has its own versions
+        self._evaluates = command == config.program.evaluate and step > 0
+        self.result_files = ResultFiles()
         if command == config.program.evaluate:
             own_files = set(self._named_files) - set(list_command_files(config, variant, config.program.command))
             self._in_result_key = {name_project_file(path, self._root) for path in own_files}
@@ -139,6 +143,11 @@ class CommandOrigin:
         )
         if self._step:  # it may read what an earlier command of the trial has written
             attempt = replace(attempt, files=_without(attempt.files, self._earlier.written))
+        if self._evaluates and not attempt.is_whole_project and not self._earlier.is_whole_project:
+            own = _without(attempt.files, {*self._earlier.files, *self._in_result_key})
+            versions = {name: history[0][1] for name, history in _without(own, used.written).items()}
+            self.result_files = ResultFiles(versions, tuple(sorted(used.written)))
+            attempt = replace(attempt, files=_without(attempt.files, own), changed=_without(attempt.changed, own))
         origin = self._earlier.extend(self._step, attempt)
         if self._in_result_key:
             origin = replace(origin, files=_without(origin.files, self._in_result_key))

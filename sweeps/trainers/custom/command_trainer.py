@@ -2,6 +2,7 @@
 
 from collections.abc import Generator, Mapping, Sequence
 from contextlib import closing, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
@@ -12,6 +13,7 @@ from minrl.config.setting_warnings import NO_PENALTY
 from minrl.core.errors import DamagedError
 from minrl.core.file_hashes import hash_json
 from minrl.core.masking import find_secrets, mask_certain_secrets, mask_secrets
+from minrl.core.values import format_scalar, is_lossless_to_format
 from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.records.evaluation import NamedEvaluation
 from minrl.records.log import LOG_FILE
@@ -30,6 +32,22 @@ from minrl.sweeps.trainers.custom.inputs import CommandInputs, CustomInputs
 from minrl.sweeps.trainers.interface import Attempt, Progress
 from minrl.trainer.evaluation.planned import PlannedEvaluation
 from minrl.trainer.recording.recipes import Recipe
+
+
+@dataclass(frozen=True, kw_only=True)
+class CommandEvaluation(PlannedEvaluation):
+    """The command `evaluate`. numbers: the names of the values whose spelling does not count, as in training."""
+
+    numbers: frozenset[str]
+
+    def measures(self, measured: Mapping[str, Any]) -> bool:
+        return "command" in measured and self._hash_command(measured) == self._hash_command(self.measured)
+
+    def _hash_command(self, measured: Mapping[str, Any]) -> str:
+        command, values, files = measured["command"]
+        numbers = {name: text for name, text in values.items() if name in self.numbers and isinstance(text, str)}
+        respelled = {name: format_scalar(text) for name, text in numbers.items() if is_lossless_to_format(text)}
+        return hash_json([command, {**values, **respelled}, files])
 
 
 class CommandTrainer(CustomTrainer):
@@ -90,7 +108,9 @@ class CommandTrainer(CustomTrainer):
         described = describe_evaluate_command(trial.config, variant)
         measured = {"command": mask_certain_secrets(described)}
         key = make_result_key(measured)
-        return [PlannedEvaluation(HEADLINE, (), key=key, measured=measured, former_key=hash_json(described))]
+        numbers = frozenset(setting.removeprefix(self.setting_prefix) for setting in trial.rules.numbers)
+        former_key = hash_json(described)
+        return [CommandEvaluation(HEADLINE, (), key=key, measured=measured, former_key=former_key, numbers=numbers)]
 
     def evaluate(self, attempt: Attempt, evaluation: PlannedEvaluation) -> Progress:
         from minrl.sweeps.trainers.custom.run import run_evaluate_command  # only here, because it needs pandas

@@ -47,6 +47,7 @@ from minrl.sweeps.trainers.custom.placeholders import RESULTS, split_command_wit
 from minrl.sweeps.trainers.custom.process import RunningCommand, start_trial_command, wait_for_previous_attempt
 from minrl.sweeps.trainers.custom.results import read_evaluation_results, write_evaluation_results
 from minrl.trainer.evaluation.planned import PlannedEvaluation
+from minrl.trainer.evaluation.result_files import ResultFiles
 from minrl.trainer.recording.environment import collect_environment
 from minrl.trainer.trial.early_stopping import EarlyStop, find_early_stop
 
@@ -134,6 +135,7 @@ def run_evaluate_command(config: TrialConfig, record: TrialRecord, evaluation: P
     if settings != _select_evaluate_settings(record.config().program):
         (path / MIRROR_FILE).unlink(missing_ok=True)  # the parameters of a run in MLflow cannot change
     request = {"name": HEADLINE, "key": evaluation.key, "evaluation": evaluation.measured}
+    request |= attempt.result_files.to_request()
     request["settings"] = mask_certain_secrets(settings)
     write_evaluation_results(folder, status.step, metrics, solved, request)
 
@@ -197,6 +199,7 @@ class _TrainerAttempt:
         self._mirror: BackgroundMirror | None = None
         self._started_at = time.time()
         self._has_trained = False
+        self.result_files = ResultFiles()  # of `evaluate`, once it has ended
         self._early_stop: EarlyStop | None = None  # what a rule of `stop` asks for
         if resumes:
             self._record_new_logs(include_last=True)  # what an attempt has logged after minrl was killed
@@ -267,10 +270,12 @@ class _TrainerAttempt:
                     origin.skip_folder(command.temporary_folder)
                     log.info("runs in %s: %s", self._program.folder, command.text)
                     try:
-                        return (yield from self._monitor_command(command, files, origin))
+                        result = yield from self._monitor_command(command, files, origin)
                     except GeneratorExit:
                         command.stop(self._program.grace)
                         raise
+                self.result_files = origin.result_files
+                return result
         except StandInError:
             if starts_anew:  # no attempt may resume from these
                 _abandon_attempt(path, "the trial has run with an edited file")

@@ -1,0 +1,79 @@
+"""The files that an evaluation's custom code has read, although neither its key nor the trial's origin covers them.
+
+They are known only after it has run, so each result stores their versions. It counts as long as these are the same.
+"""
+
+import os
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Self
+
+from minrl.config import TrialConfig
+from minrl.core.code_copy import read_from_copy
+from minrl.core.file_versions import read_file_stamp, read_file_versions
+from minrl.records.origin import ABSENT, read_origin
+from minrl.trainer.custom_code.dependencies import list_custom_source_files, list_parameter_files
+from minrl.trainer.custom_code.file_reads import list_loaded_files, list_outputs
+from minrl.trainer.custom_code.trial_hashes import has_custom_code
+from minrl.trainer.recording.origin_recorder import get_code_folder
+from minrl.trainer.recording.project_files import find_project_root, locate_project_file, name_project_file
+
+_evaluated_modules: set[str] = set()  # the files of those that evaluations in this process have named
+
+
+@dataclass(frozen=True)
+class ResultFiles:
+    """By their names in the project. read: with their versions. written: the code's outputs, such as a cache."""
+
+    read: Mapping[str, str] = field(default_factory=dict)
+    written: tuple[str, ...] = ()
+
+    def to_request(self) -> dict[str, Any]:
+        """The entries that are stored with the result."""
+        entries = {"files": dict(self.read), "written": list(self.written)}
+        return {name: entry for name, entry in entries.items() if entry}
+
+    @classmethod
+    def from_request(cls, request: Mapping[str, Any]) -> Self:
+        return cls(request.get("files", {}), tuple(request.get("written", ())))
+
+
+class PresentFiles:
+    """The files in the project `root`, as they are now. outputs: those that any evaluation of the sweep has written."""
+
+    def __init__(self, root: Path, outputs: Collection[str]) -> None:
+        self._root, self._outputs = root, outputs
+        self._versions: dict[str, str | None] = {}
+
+    def find_edits(self, files: ResultFiles) -> dict[str, str]:
+        """The present versions of those that differ. A file outside the project may exist only on other machines."""
+        names = [name for name in files.read if name not in self._outputs]
+        paths = {name: locate_project_file(name, self._root) for name in names if name not in self._versions}
+        with read_from_copy({}):
+            versions = read_file_versions(paths.values())
+        for name, path in paths.items():
+            self._versions[name] = versions[path] or (None if name.startswith(("/", "~/")) else ABSENT)
+        return {name: now for name in names if (now := self._versions[name]) not in (None, files.read[name]) and now}
+
+
+def describe_loaded_files(config: TrialConfig, trial: Path) -> ResultFiles:
+    """Those of the evaluation that has just run in this process, with these settings, for the trial in this folder."""
+    if not has_custom_code(config):
+        return ResultFiles()
+    root = find_project_root(get_code_folder())
+    sources = set(map(os.path.realpath, list_custom_source_files(config)))
+    loaded = list_loaded_files(skipped_modules=_evaluated_modules - sources)
+    _evaluated_modules.update(sources)
+    in_key = sources.union(map(os.path.realpath, list_parameter_files(config)))
+    origin = read_origin(trial)
+    read, written = {}, {name_project_file(path, root) for path in list_outputs() if os.path.exists(path)}
+    for path, file in loaded.items():
+        name, stamp = name_project_file(path, root), read_file_stamp(path)
+        if stamp is None or os.path.realpath(path) in in_key or (origin is not None and name in origin.files):
+            continue  # without a stamp, it was a temporary file
+        if file.is_database and stamp != file.stamp:
+            written.add(name)
+        else:
+            read[name] = file.version
+    return ResultFiles(read, tuple(sorted(written)))
