@@ -58,12 +58,14 @@ def select_needed_trials(plan: Plan, sweep_dir: Path) -> Plan:
     if "search" not in plan or (record := read_search_record(sweep_dir)) is None:
         return plan
     unneeded = set(record["outcome"]["unneeded"])
-    return {
+    needed: Plan = {
         **plan,
         "search": {**plan["search"], "outcome": record["outcome"]},
         "trials": [entry for entry in plan["trials"] if entry["trial_id"] not in unneeded],
-        **({"earlier_looks": _hand_over_looks(plan, unneeded)} if "earlier_looks" in plan else {}),
     }
+    if "earlier_looks" in plan:
+        needed["earlier_looks"] = _hand_over_looks(plan, unneeded)
+    return needed
 
 
 def _hand_over_looks(plan: Plan, unneeded: Collection[str]) -> list[list[str]]:
