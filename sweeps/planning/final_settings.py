@@ -12,6 +12,7 @@ from minrl.config.schema import operational_settings
 from minrl.records.directory import LifecycleState, TrialStatus
 from minrl.sweeps.planning.history import StoredTrial, SweepHistory, read_stored_trial
 from minrl.sweeps.planning.plan_settings import read_planned_configs
+from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.evaluation.named import FINAL_SETTINGS
 from minrl.trainer.recording.resuming import has_more_steps
 
@@ -21,12 +22,14 @@ _AVERAGE_POWER = "evaluation.average_power"
 def diff_final_settings(
     stored: TrialConfig, planned: TrialConfig, is_evaluated: bool
 ) -> dict[str, tuple[object, object]]:
-    """The settings that a trial which has begun can no longer get, with both values."""
+    """The settings that its trainer reads, and that a trial which has begun can no longer get, with both values."""
     keys = [_AVERAGE_POWER]
     if is_evaluated and planned.evaluation.final_k is not None:
         keys += sorted(FINAL_SETTINGS & operational_settings())
     values = {key: (_get_value(stored, key), _get_value(planned, key)) for key in keys}
-    return {key: (old, new) for key, (old, new) in values.items() if old != new}
+    differing = {key: (old, new) for key, (old, new) in values.items() if old != new}
+    read = get_trial_trainer(planned).list_settings(planned) if differing else {}
+    return {key: pair for key, pair in differing.items() if key in read}
 
 
 class FinalSettingsComparer:
