@@ -16,7 +16,6 @@ from minrl.records.directory import TrialRecord
 from minrl.records.masked_copies import mask_environment, mask_plan, read_masked_file
 from minrl.records.plan import read_plan
 from minrl.records.source import TrialSource, list_private_files, write_trial_source
-from minrl.records.tracking import contents
 from minrl.records.tracking.contents import list_artifact_files, read_run_params, read_run_tags
 from minrl.sweeps.planning.ledger import TrialState
 from minrl.trainer.recording.resuming import update_record_for_resume
@@ -111,7 +110,6 @@ def test_without_the_key_nothing_in_the_outputs_depends_on_a_secret(project, mon
     def list_hashes(secret, key):
         shutil.rmtree(project.folder / "runs", ignore_errors=True)
         monkeypatch.setenv(KEY_VARIABLE, key)
-        contents._mask_setting.cache_clear()  # a real process has one key
         project.environment[KEY_VARIABLE] = key
         project.values, project.axes = {"judge_token": secret, "api_key": secret}, {"secret": [secret]}
         project.add_judge(api_key=secret, judge_token=secret)
