@@ -26,6 +26,7 @@ from minrl.analysis.runs.contents import find_standard_runs
 from minrl.analysis.runs.declarations import Declarations, parse_declarations
 from minrl.core import keys
 from minrl.core.errors import ConfigError, did_you_mean
+from minrl.records.display_names import DisplayNames, merge_display_names, read_display_names
 from minrl.records.environment import TrialEnvironment
 from minrl.records.imported import ImportMetadata
 from minrl.records.origin import Origin
@@ -297,6 +298,13 @@ class Runs:
     def declared(self) -> Declarations:
         """What the files declare about these runs, such as their benchmarks and the names of their metrics."""
         return parse_declarations(self.imported or {})
+
+    @cached_property
+    def display_names(self) -> DisplayNames:
+        """What views call the variants and benchmarks."""
+        if self.plan is None and self.pooled_from:
+            return merge_display_names((source.display_names for source in self.pooled_from), self.variants)
+        return read_display_names(self.plan)
 
     @cached_property
     def are_trials(self) -> bool:

@@ -18,8 +18,7 @@ from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.runs.frames import UNUSED_AXES, format_grid_cells, list_unused_axes
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.core import keys
-
-UNTRAINED_VARIANT = "base"
+from minrl.records.display_names import UNTRAINED_VARIANT as UNTRAINED_VARIANT
 
 
 def read_base_evaluation(runs: Runs, key: str) -> pd.Series[float] | None:

@@ -59,6 +59,13 @@ class Scheduling(TypedDict):
     resources: dict[str, float]
 
 
+class StoredDisplayNames(TypedDict):
+    """A `display_names.DisplayNames`."""
+
+    variants: NotRequired[dict[str, str]]
+    benchmarks: NotRequired[dict[str, str]]
+
+
 class StoredTuning(TypedDict):
     """How tuning chose the settings of the sweep."""
 
@@ -136,6 +143,7 @@ class Plan(TypedDict):
     added_seeds: list[int]  # those that the file does not have
     tuned: NotRequired[StoredTuning]  # absent: it was not tuned
     scheduling: NotRequired[Scheduling]  # absent: the present sweep file decides
+    display_names: NotRequired[StoredDisplayNames]  # absent: views show the ids
     tags: NotRequired[dict[str, str]]  # for MLflow
     upload: NotRequired[list[str]]  # the private files of trials that MLflow gets, too
 

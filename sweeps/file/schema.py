@@ -29,6 +29,11 @@ _WEBHOOK = {
     "type": ["string", "null"],
     "pattern": r"^https?://[^/\s]",
 }
+_DISPLAY_NAMES = {
+    "title": "a mapping of ids to names",
+    "type": ["object", "null"],
+    "additionalProperties": {"title": "a text in quotes", "type": "string"},
+}
 _TUNING_KEYS: dict[str, Schema] = {
     "over": {"type": "object", "additionalProperties": {"type": "array"}},
     "seeds": {"type": "array", "items": {"type": "integer"}},
@@ -89,6 +94,13 @@ _COMMON_KEYS = {
             "items": TEXT,
             "additionalProperties": _OVERRIDES | {"type": ["array", "string", "null"]},
         },
+    ),
+    "display_names": SweepKey(
+        "{variants: {grpo: GRPO}, benchmarks: {held_out: ASDiv}}",
+        "[Names for readers](publishing.md#display-names), in all tables and figures.",
+        mapping_with_keys({"variants": _DISPLAY_NAMES, "benchmarks": _DISPLAY_NAMES})
+        | {"title": "a mapping with variants, benchmarks or both", "type": ["object", "null"]},
+        "The names in tables and figures. Changing them trains nothing.",
     ),
     "resources": SweepKey(
         "{cpus: 1, gpus: 0}",

@@ -16,8 +16,10 @@ from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.files import parse_user_path
 from minrl.core.schemas import check_schema
 from minrl.core.values import read_yaml
+from minrl.records.display_names import NO_DISPLAY_NAMES, DisplayNames
 from minrl.records.plan import PlannedSearch
 from minrl.sweeps.file.benchmarks import expand_benchmarks, is_benchmark, name_benchmark
+from minrl.sweeps.file.display_names import parse_display_names
 from minrl.sweeps.file.schema import build_file_schema
 from minrl.sweeps.file.search_keys import merge_axes, parse_search
 from minrl.sweeps.grid.overrides import decode_axis_value, encode_axis_value
@@ -82,6 +84,7 @@ class SweepSpec(SweepGrid):
     tags: Mapping[str, str] = field(default_factory=dict, kw_only=True)
     upload: tuple[str, ...] = field(default=(), kw_only=True)
     evaluations: Mapping[str, tuple[str, ...]] = field(default_factory=dict, kw_only=True)
+    display_names: DisplayNames = field(default=NO_DISPLAY_NAMES, kw_only=True)
     edit_notes: tuple[str, ...] = field(default=(), kw_only=True)
     trainer: Trainer = field(default=DEFAULT_TRAINER, kw_only=True)
 
@@ -106,7 +109,13 @@ class SweepSpec(SweepGrid):
 
     def keep_variants(self, labels: Collection[str]) -> SweepSpec:
         """The sweep with only these variants. They keep the task that they have among all."""
-        kept = replace(self, variants={label: value for label, value in self.variants.items() if label in labels})
+        removed = self.variants.keys() - labels
+        names = {label: name for label, name in self.display_names.variants.items() if label not in removed}
+        kept = replace(
+            self,
+            variants={label: value for label, value in self.variants.items() if label not in removed},
+            display_names=replace(self.display_names, variants=names),
+        )
         if kept._uses_answer_checker or not self._uses_answer_checker:
             return kept
         shared = [f"scale={self.scale}", *self.overrides]
@@ -230,6 +239,7 @@ def _build_spec(content: Any, source: str) -> SweepSpec:
         upload=tuple(content.get("upload") or ()),
         tuned=parse_tuning_record(content.get("tuned")),
         search=parse_search(content),
+        display_names=parse_display_names(content),
     )
     spec.with_axes(content.get("search"), "search")  # for errors that name this key
     return spec.with_axes(merge_axes(content.get("axes"), content.get("search")))

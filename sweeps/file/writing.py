@@ -128,7 +128,10 @@ def _write_file_and_modules(file: Path, text: str, original: SweepSpec) -> list[
 def _find_changed_keys(original: SweepSpec, spec: SweepSpec) -> dict[str, Any]:
     """The new value of each key that has changed; None for one that is gone."""
     keys = ("name", "scale", "overrides", "variants", "seeds", "priority", "resources", "concurrency", "tuned")
-    return {key: getattr(spec, key) or None for key in keys if getattr(spec, key) != getattr(original, key)}
+    changed = {key: getattr(spec, key) or None for key in keys if getattr(spec, key) != getattr(original, key)}
+    if spec.display_names != original.display_names:
+        changed["display_names"] = spec.display_names.to_dict() or None
+    return changed
 
 
 def _split_yaml_blocks(text: str) -> tuple[str, dict[str, str]]:

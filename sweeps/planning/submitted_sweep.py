@@ -13,6 +13,7 @@ from minrl.core.code_copy import CodeCopy, differs_from_file, read_from_copy
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.seeds import parse_seeds
 from minrl.records.directory import TrialIdentity
+from minrl.records.display_names import read_display_names
 from minrl.records.plan import EMPTY_PLAN, Scheduling, list_submission_files, read_plan
 from minrl.records.planned_results import PlannedResults
 from minrl.records.submissions import (
@@ -113,6 +114,7 @@ def rebuild_submitted_spec(record: SubmissionRecord, runs_dir: Path) -> SweepSpe
         tuned=parse_tuning_record(plan.get("tuned")),
         search=plan.get("search"),
         tags=plan.get("tags", {}),
+        display_names=read_display_names(plan),
         evaluations={name: planned.settings for name, planned in read_planned_evaluations(plan).items()},
         upload=tuple(plan.get("upload", ())),
         trainer=trainer,

@@ -287,6 +287,8 @@ def build_plan(spec: SweepSpec, trials: Sequence[PlannedTrial], code_hash: str) 
         "format": RUNS_FORMAT_VERSION,
         "trials": build_plan_entries(trials),
     }
+    if names := spec.display_names.to_dict():
+        plan["display_names"] = names
     if spec.search:
         plan["search"] = spec.search
     if spec.tuned:

@@ -28,7 +28,7 @@ from minrl.sweeps.planning.plan_settings import read_planned_trainer
 from minrl.trainer.custom_code.permission import ALLOW_CODE_OPTION
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX, TOOLS_INPUT
 
-_FILE_KEYS: Final = ("name", "scale", "overrides", "variants", "tuned", "seeds")
+_FILE_KEYS: Final = ("name", "scale", "overrides", "variants", "display_names", "tuned", "seeds")
 
 
 def write_archive_project(source: str, out: Path | None, allowed: Collection[str] = ()) -> Path:
