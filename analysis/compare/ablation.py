@@ -118,14 +118,14 @@ def measure_ablation(comparisons: Comparisons, main: EndpointColumn, any_pairs: 
     differences = [comparisons.try_compare(of, against, main.endpoint) for of, against in sides]
     in_main = {ranked.difference.sides: ranked for ranked in main.ranked}
     at_tokens = rank_costly_at_equal_tokens(comparisons, differences, main.endpoint)
-    effects = []
+    effects, names = [], comparisons.runs.display_names
     for (step, *_), ranked in zip(groups, apply_holm_correction(differences), strict=True):
         pair = ranked.difference.sides
         level = fmean(comparisons.variant_mean(variant, main.endpoint, baseline) for variant in pair[0])
         changes = {setting.key: setting.second for setting in step.settings}
         stricter = max(ranked, in_main.get(pair, ranked), key=lambda test: test.p)
-        effects.append(PartEffect(step.of, changes, level, stricter, at_tokens.get(pair)))
-    return AblationTable(effects, others, _is_systematic(steps))
+        effects.append(PartEffect(names.name_variant(step.of), changes, level, stricter, at_tokens.get(pair)))
+    return AblationTable(effects, names.name_variants(others), _is_systematic(steps))
 
 
 def _order_from_baseline(pairs: Sequence[AblationPair], baseline: str) -> list[AblationPair]:
@@ -194,7 +194,7 @@ def _format_row(effect: PartEffect) -> dict[str, str]:
         "change": _format_assignments(effect)[0] if len(effect.changes) == 1 else f"{len(effect.changes)} settings",
         "variant": effect.label + suffix,
         "result": format_in_points(difference, effect.level, "") if isfinite(effect.level) else "",
-        "baseline": difference.sides[1][0] + suffix,
+        "baseline": difference.display_names.name_variant(difference.sides[1][0]) + suffix,
         "effect": _format_effect(effect.ranked),
         "cost": f"{TIMES}{difference.cost.factor} {difference.cost.resource.split()[-1]}" if difference.cost else "",
         "at equal tokens": _format_effect(effect.at_equal_tokens) if effect.at_equal_tokens else "",

@@ -56,8 +56,9 @@ def suggest_next_step(ranked: AdjustedDifference, seconds: float | None = None) 
     `forecast_new_seeds`.
     """
     difference = ranked.difference
+    of, against = difference.names
     if any(run.condition in PENDING_STATUSES for run in difference.accounts):
-        return NextStep(NextStepKind.finish, f"finish the planned runs of {difference.of} and {difference.against}.")
+        return NextStep(NextStepKind.finish, f"finish the planned runs of {of} and {against}.")
     if ranked.is_clear or difference.estimate is None:
         return None
     if difference.failure is not None:
@@ -69,42 +70,42 @@ def suggest_next_step(ranked: AdjustedDifference, seconds: float | None = None) 
             NextStepKind.inspect, f"find out why runs of {failed_variants} failed or collapsed, before you add seeds."
         )
     if ranked.is_in_doubt and (doubt := difference.doubt) is not None:
-        return NextStep(NextStepKind.inspect, f"the difference of {difference.of} depends on {doubt}: {doubt.remedy}.")
+        return NextStep(NextStepKind.inspect, f"the difference of {of} depends on {doubt}: {doubt.remedy}.")
     if difference.is_tested and is_interim_look(difference.estimate, difference.n):
         return NextStep(NextStepKind.finish, "continue the sweep to its next planned look.")
     forecasts = forecast_new_seeds(difference, seconds)
     if not difference.is_tested:
         return NextStep(NextStepKind.repeat, describe_needed_repeats(difference), forecasts)
     if not forecasts:
-        return NextStep(
-            NextStepKind.inspect, f"check that the seed changes the runs of {difference.of}: they do not vary."
-        )
+        return NextStep(NextStepKind.inspect, f"check that the seed changes the runs of {of}: they do not vary.")
     if percentage_point_size(difference) is not None and 2 * difference.half_width <= forecasts[-1].difference:
-        return NextStep(NextStepKind.stop, f"report the interval of {difference.of}: it is already narrow.", forecasts)
+        return NextStep(NextStepKind.stop, f"report the interval of {of}: it is already narrow.", forecasts)
     if narrows_interval(design_follow_up(difference.estimate, forecasts[-1].seeds), difference.estimate):
-        trained = dict.fromkeys(name for name in (difference.of, difference.against) if name != UNTRAINED_VARIANT)
+        sides = {difference.of: of, difference.against: against}
+        trained = [name for side, name in sides.items() if side != UNTRAINED_VARIANT]
         sentence = describe_largest_forecast(difference, forecasts, f"new seeds of {' and '.join(trained)}")
         return NextStep(NextStepKind.new_seeds, f"{sentence}. {TEST_SEPARATELY}", forecasts)
     sentence = describe_largest_forecast(difference, forecasts, "new seeds")
-    return NextStep(NextStepKind.stop, f"report the interval of {difference.of}: {sentence}.", forecasts)
+    return NextStep(NextStepKind.stop, f"report the interval of {of}: {sentence}.", forecasts)
 
 
 def _format_failed_variants(difference: PairedDifference) -> str:
     variants = (run.variant for run in difference.accounts if run.collapse or run.condition in FAILED_STATUSES)
-    return " and ".join(dict.fromkeys(variants))
+    return " and ".join(difference.display_names.name_variants(dict.fromkeys(variants)))
 
 
 def describe_needed_repeats(difference: PairedDifference) -> str:
     """A sentence on which runs to add to a comparison that has too few for a test."""
     num_runs, num_baseline_runs = difference.counts
+    of, against = difference.names
     is_baseline_trained = not any(run.is_untrained for run in difference.accounts if run.variant == difference.against)
     if min(num_runs, num_baseline_runs) >= MIN_UNITS:
-        return f"run {difference.of} and {difference.against} on the same base models."
+        return f"run {of} and {against} on the same base models."
     if num_baseline_runs < MIN_UNITS and is_baseline_trained:
         gain = "gives a test" if num_runs >= MIN_UNITS else "shows how much runs differ by chance, for all variants"
         times = _format_repeat_count(MIN_UNITS - num_baseline_runs)
-        return f"repeat the baseline {difference.against} {times} with other seeds. This {gain}."
-    return f"repeat {difference.of} {_format_repeat_count(MIN_UNITS - num_runs)} with other seeds. This gives a test."
+        return f"repeat the baseline {against} {times} with other seeds. This {gain}."
+    return f"repeat {of} {_format_repeat_count(MIN_UNITS - num_runs)} with other seeds. This gives a test."
 
 
 def _format_repeat_count(number: int) -> str:

@@ -10,6 +10,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.axis_rules import is_learning_rate
 from minrl.analysis.runs.searches import list_searched_settings
 from minrl.core.values import format_axis_values, format_scalar, join_truncated
+from minrl.records.display_names import DisplayNames
 from minrl.records.plan import EMPTY_PLAN
 
 _MAX_NAMED = 6  # variants, or groups of them with the same values
@@ -27,46 +28,49 @@ def format_best_cell(values: Mapping[str, Any]) -> str:
     return " and ".join(format_axis_values(values))
 
 
-def list_choice_notes(best: BestValues, variants: Collection[str], compared: Collection[str]) -> list[ComparisonNote]:
+def list_choice_notes(
+    best: BestValues, variants: Collection[str], compared: Collection[str], names: DisplayNames
+) -> list[ComparisonNote]:
     """The notes of a difference at these values. variants: all of the study that were trained."""
-    notes = [_note_best_values(best, variants)] if best.axes else []
+    notes = [_note_best_values(best, variants, names)] if best.axes else []
     choices = {name: choice for name, choice in best.by_variant.items() if name in compared}
-    return [*notes, *_note_removed_values(choices), *_note_edges(best)]
+    return [*notes, *_note_removed_values(choices, names), *_note_edges(best, names)]
 
 
-def _note_best_values(best: BestValues, variants: Collection[str]) -> ComparisonNote:
+def _note_best_values(best: BestValues, variants: Collection[str], names: DisplayNames) -> ComparisonNote:
     by_values: dict[str, list[str]] = {}
     for variant, choice in best.by_variant.items():
         is_only_axis = tuple(choice.values) == best.axes
         text = format_best_cell(choice.values) if is_only_axis else " and ".join(format_axis_values(choice.values))
-        by_values.setdefault(text, []).append(variant)
-    groups = [f"{text} for {join_truncated(names, _MAX_NAMED)}" for text, names in by_values.items() if text]
+        by_values.setdefault(text, []).append(names.name_variant(variant))
+    groups = [f"{text} for {join_truncated(group, _MAX_NAMED)}" for text, group in by_values.items() if text]
     text = join_truncated(groups, _MAX_NAMED, "; ")
     searched = {name for name, choice in best.by_variant.items() if len(choice.cells) > 1 or choice.rivals.removed}
-    if fixed := [name for name in variants if name not in searched]:
+    if fixed := names.name_variants(name for name in variants if name not in searched):
         text += f". Only one value was tried for {join_truncated(fixed, _MAX_NAMED)}"
     text += ". The same seeds chose the values and tested them, so the luck in this choice is subtracted"
     label = f"best {name_axes(best.axes)} by {best.endpoint.label}{best.limit}"
     return ComparisonNote(NoteKind.best_values, variants, text, label)
 
 
-def _note_removed_values(choices: Mapping[str, VariantChoice]) -> Iterator[ComparisonNote]:
+def _note_removed_values(choices: Mapping[str, VariantChoice], names: DisplayNames) -> Iterator[ComparisonNote]:
     for variant, choice in choices.items():
         if removed := choice.rivals.removed:
             better = choice.rivals.find_better_removed_value()
-            names = [" with ".join(format_axis_values(dict(value.first.values))) for value in removed]
+            values = [" with ".join(format_axis_values(dict(value.first.values))) for value in removed]
             if better is not None:
-                names[removed.index(better)] += " (better)"
-            text = f"{join_truncated(names, _MAX_NAMED)} for {variant}"
+                values[removed.index(better)] += " (better)"
+            text = f"{join_truncated(values, _MAX_NAMED)} for {names.name_variant(variant)}"
             yield ComparisonNote(NoteKind.removed_values, [variant], text, "tried earlier, and counted as searched")
 
 
-def _note_edges(best: BestValues) -> Iterator[ComparisonNote]:
+def _note_edges(best: BestValues, names: DisplayNames) -> Iterator[ComparisonNote]:
     """A learning rate keeps its note if the other values are removed."""
     rates = (axis for choice in best.by_variant.values() for axis in choice.ever_tried if is_learning_rate(axis))
     for axis in dict.fromkeys([*best.axes, *rates]):
         if at_edge := _list_variants_at_edge(best, axis):
-            text = f"a better {name_axes([axis])} for {join_truncated(at_edge, _MAX_NAMED)} may lie beyond it"
+            listed = join_truncated(names.name_variants(at_edge), _MAX_NAMED)
+            text = f"a better {name_axes([axis])} for {listed} may lie beyond it"
             yield ComparisonNote(NoteKind.edge, at_edge, text, "best value at the edge of the axis")
 
 

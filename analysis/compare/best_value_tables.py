@@ -38,7 +38,7 @@ def format_best_values(comparisons: Comparisons, main: EndpointColumn) -> list[s
 
 
 def _format_dropped_values(runs: Runs) -> list[str]:
-    lines = describe_dropped_values(list_dropped_values(runs))
+    lines = describe_dropped_values(list_dropped_values(runs), runs.display_names)
     if len(lines) > _MAX_ROWS:
         lines[_MAX_ROWS:] = [f"and {len(lines) - _MAX_ROWS} more, which `minrl status` lists"]
     return ["Dropped by the search", *lines] if lines else []
@@ -80,7 +80,9 @@ def _format_scores(best: BestValues, difference: PairedDifference) -> list[str]:
             others = {axis: value for axis, value in cell if axis != first}
             column = tuple(pair for pair in cell if pair[0] == first)
             text = format_in_points(difference, mean, "")
-            row = scores.setdefault(", ".join([variant, *format_axis_values(others)]), {})
+            row = scores.setdefault(
+                ", ".join([difference.display_names.name_variant(variant), *format_axis_values(others)]), {}
+            )
             mark = f" ({choice.counts[cell]})" if choice.counts[cell] < most else ""
             row[column] = f"[{text}]" if cell == choice.best else f"{text} ", mark
     if len(values) > _MAX_COLUMNS or not 0 < len(scores) <= _MAX_ROWS:
@@ -106,7 +108,7 @@ def _format_scores(best: BestValues, difference: PairedDifference) -> list[str]:
 def _format_differences(ranked: list[AdjustedDifference]) -> list[str]:
     first = ranked[0].difference
     numbers = choose_number_format(result.difference for result in ranked)
-    cells = {result.difference.of: describe_difference(result, numbers) for result in ranked}
+    cells = {result.difference.names[0]: describe_difference(result, numbers) for result in ranked}
     rows = [[variant, cell.effect, cell.interval, cell.verdict or "no test"] for variant, cell in cells.items()]
     relation = "times that of" if first.ratio else numbers.subtraction
-    return [f"Compared {first.holds_at}, {relation} {first.against}", *align_columns(rows, "lrll")]
+    return [f"Compared {first.holds_at}, {relation} {first.names[1]}", *align_columns(rows, "lrll")]

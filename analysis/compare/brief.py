@@ -242,11 +242,11 @@ def _format_draft_table(column: EndpointColumn) -> list[str]:
     rows = []
     for difference in differences[:_MAX_DRAFT_ROWS]:
         effect = numbers.number(difference.effect, "+") if difference.n else "-"
-        rows.append([difference.of, effect, pluralize(difference.counts[0], "run")])
+        rows.append([difference.names[0], effect, pluralize(difference.counts[0], "run")])
     if len(differences) > _MAX_DRAFT_ROWS:
         rows.append([f"({len(differences) - _MAX_DRAFT_ROWS} more)", "", ""])
     level = format_baseline_mean(column)
-    title = f"{capitalize_title(column.words, first)}, {numbers.subtraction} {first.against}{level}, not tested"
+    title = f"{capitalize_title(column.words, first)}, {numbers.subtraction} {first.names[1]}{level}, not tested"
     return [title, *align_columns(rows, "lrl")]
 
 
@@ -336,7 +336,7 @@ def _select_equal_lengths(ranked: Sequence[AdjustedDifference]) -> Sequence[Adju
 def _describe_other_lengths(main: Sequence[EndpointColumn]) -> str | None:
     competing = exclude_controls(_find_deciding_column(main).ranked)
     equal = {result.difference.of for result in _select_equal_lengths(competing)}
-    if others := [result.difference.of for result in competing if result.difference.of not in equal]:
+    if others := [result.difference.names[0] for result in competing if result.difference.of not in equal]:
         names = join_truncated(others, _MAX_NAMED)
         return f"The first sentence leaves out variants with another number of steps than the baseline: {names}."
     return None
@@ -362,7 +362,7 @@ def _describe_significant(ranked: Sequence[AdjustedDifference], against: str) ->
 
 
 def _format_side_name(difference: PairedDifference, side: int) -> str:
-    return format_side(difference.sides[side])
+    return format_side(difference.sides[side], difference.display_names)
 
 
 def _format_variant_names(differences: Sequence[PairedDifference]) -> str:
@@ -420,7 +420,7 @@ def _list_caveats(main: Sequence[EndpointColumn], stated_reason: str | None) -> 
         if difference.n:
             for note in exclude_note_kinds(difference.notes, NoteKind.not_tested, NoteKind.cost):  # rows show the cost
                 if note.kind is not NoteKind.collapsed or not controls.issuperset(note.variants):  # its row counts them
-                    rows_by_note.setdefault(note, {})[difference.of] = None
+                    rows_by_note.setdefault(note, {})[difference.names[0]] = None
     for note in exclude_note_kinds(rows_by_note, NoteKind.skipped_updates):  # a part of the method, for the details
         rows = rows_by_note[note]
         names_its_variants = note.kind in RUN_NOTE_KINDS or not note.label

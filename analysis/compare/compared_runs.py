@@ -39,7 +39,9 @@ class ComparedRuns:
 
     @property
     def names(self) -> tuple[str, str]:
-        return " and ".join(self.variants[0]), " and ".join(self.variants[1])
+        """What notes call both sides. Commands need `variants`."""
+        of, against = (" and ".join(self.histories.runs.display_names.name_variants(side)) for side in self.variants)
+        return of, against
 
     @property
     def all_variants(self) -> tuple[str, ...]:

@@ -44,7 +44,8 @@ def note_step_differences(
     }
     lengths = {name: steps for name, steps in lengths.items() if steps}
     if len(set(map(tuple, lengths.values()))) > 1:
-        listing = ", ".join(f"{variant} {' or '.join(map(str, steps))}" for variant, steps in lengths.items())
+        name_variant = compared.histories.runs.display_names.name_variant
+        listing = ", ".join(f"{name_variant(label)} {' or '.join(map(str, steps))}" for label, steps in lengths.items())
         return make_note("compared after different numbers of steps", listing)
     denser = {run.variant for run in trained if run.run_id in measured and measured[str(run.run_id)].omitted}
     if denser and denser < set(lengths):

@@ -62,6 +62,7 @@ from minrl.analysis.measures.endpoints import (
     choose_runs_measure,
     get_endpoint,
     name_k_of_pass,
+    with_benchmark_name,
     with_declared_unit,
 )
 from minrl.analysis.measures.headlines import (
@@ -389,6 +390,9 @@ class Comparisons:
 
     def get_endpoint_definition(self, endpoint: str) -> Endpoint:
         """The endpoint with this name. Raises `ConfigError` if there is none, and no such metric."""
+        return with_benchmark_name(self._define_endpoint(endpoint), self.runs.display_names)
+
+    def _define_endpoint(self, endpoint: str) -> Endpoint:
         runs = self.runs
         is_mean = endpoint == BENCHMARK_MEAN and bool(self.benchmarks)
         if endpoint not in ENDPOINTS and not is_logged(endpoint, runs.logged) and not is_mean:
@@ -487,7 +491,8 @@ class Comparisons:
             values = add_choice_effects(values, self.choices, selection, scores, request.share)
         untrained = (UNTRAINED_VARIANT, find_untrained_variant(self.runs))
         trained = [name for name in self.runs.variants if name not in untrained]
-        return replace(values, remarks=(*values.remarks, *list_choice_notes(self.choices, trained, selection.variants)))
+        notes = list_choice_notes(self.choices, trained, selection.variants, self.runs.display_names)
+        return replace(values, remarks=(*values.remarks, *notes))
 
     def _describe_chosen_values(self, variants: Collection[str]) -> str:
         """`PairedDifference.holds_at` for these variants."""
@@ -502,10 +507,12 @@ class Comparisons:
         definition = name_k_of_pass(definition, request.logged_key)  # these runs may have a smaller k than others
         sides = request.of, request.against
         difference = estimate_difference(*sides, definition, self.budget, values, self.looks, scale)
-        without_collapsed = difference.without_collapsed and replace(difference.without_collapsed, metric=metric)
+        names, rest = self.runs.display_names, difference.without_collapsed
+        without_collapsed = rest and replace(rest, metric=metric, display_names=names)
         difference = replace(
             difference,
             metric=metric,
+            display_names=names,
             is_checked=self.collapses.is_checked,
             without_collapsed=without_collapsed,
             holds_at=self._describe_chosen_values(request.roles),
@@ -527,7 +534,10 @@ class Comparisons:
         interval = self._by_problem.interval(runs[difference.of], runs[difference.against], definition)
         if isinstance(interval, str):
             note = ComparisonNote(
-                NoteKind.no_interval, [difference.of], f"{difference.of} ({interval})", "no interval over problems"
+                NoteKind.no_interval,
+                [difference.of],
+                f"{difference.names[0]} ({interval})",
+                "no interval over problems",
             )
             return replace(difference, notes=(*difference.notes, note))
         if interval is None:

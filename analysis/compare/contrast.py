@@ -129,7 +129,7 @@ def summarize_contrast(by_endpoint: Mapping[str, PairedDifference]) -> str:
         if key != name and key in TABLE_ROWS and difference.definition.when in (LATE, AFTER) and difference.p < ALPHA
     ]
     if changes:
-        sentences.append(f"With {headline.of}, {run_usage.join_with_conjunction(changes)}.")
+        sentences.append(f"With {headline.names[0]}, {run_usage.join_with_conjunction(changes)}.")
     return " ".join(sentences)
 
 
@@ -141,7 +141,7 @@ def build_settings_table(keys: Sequence[SettingDifference], of: str, against: st
 def build_endpoints_table(by_endpoint: Mapping[str, PairedDifference]) -> TextTable:
     """One row per endpoint: the difference, its interval, p and the number of pairs; dashes if there is no pair."""
     first = next(iter(by_endpoint.values()))
-    head = [f"{first.of} - {first.against}{first.budget.at_equal}", "difference", "95% interval", "p", "n", "runs"]
+    head = [f"{' - '.join(first.names)}{first.budget.at_equal}", "difference", "95% interval", "p", "n", "runs"]
     rows = []
     for difference in by_endpoint.values():
         cell, label = describe_difference(difference), describe_endpoint(difference)

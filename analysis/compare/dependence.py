@@ -36,7 +36,7 @@ def describe_equal_token_changes(comparisons: Comparisons, against: str) -> str 
     """
     pairs = _find_equal_token_changes(comparisons, against)
     parts = [
-        f"{at_steps.difference.of} {_format_starred_effect(at_steps)} \N{RIGHTWARDS ARROW} "
+        f"{at_steps.difference.names[0]} {_format_starred_effect(at_steps)} \N{RIGHTWARDS ARROW} "
         f"{_format_starred_effect(at_tokens)}"
         for at_steps, at_tokens in pairs
     ]
@@ -47,7 +47,7 @@ def describe_equal_token_changes(comparisons: Comparisons, against: str) -> str 
 
 def format_equal_token_caveat(comparisons: Comparisons, against: str) -> str | None:
     """`describe_equal_token_changes` without numbers, to follow a finding."""
-    variants = [result.difference.of for result, _ in _find_equal_token_changes(comparisons, against)]
+    variants = [result.difference.names[0] for result, _ in _find_equal_token_changes(comparisons, against)]
     if not variants:
         return None
     return f"At equal generated tokens instead of steps, the result changes for {join_truncated(variants, 3)}."
@@ -140,7 +140,7 @@ def build_axis_value_tables(comparisons: Comparisons, against: str, endpoint: st
         first = next(result.difference for value_results in ranked for result in value_results)
         words = choose_number_format([first]).add_unit(first.label)
         header = [
-            f"minus {against}",
+            f"minus {first.names[1]}",
             *(f"{axis.rsplit('.', 1)[-1]} = {format_setting_value(value)}" for value in values),
         ]
         has_stars = not all(map(are_single_runs, ranked))
@@ -151,7 +151,7 @@ def build_axis_value_tables(comparisons: Comparisons, against: str, endpoint: st
         rows = []
         for variant in variants:
             cells = [value_results.get(variant) for value_results in by_variant]
-            row = [variant, *map(_format_cell, cells)]
+            row = [first.display_names.name_variant(variant), *map(_format_cell, cells)]
             if has_stars:
                 row.append(_format_significant_count([cell for cell in cells if cell is not None]))
             rows.append(row)

@@ -29,6 +29,7 @@ from minrl.analysis.statistics.means import (
     choose_inference_scope,
     estimate_mean,
 )
+from minrl.records.display_names import NO_DISPLAY_NAMES, DisplayNames
 
 RUN_COLUMNS = ["run_id", "variant", "point", "base", "seed", "condition", "step", "used", "unused", "collapsed"]
 PLUS_MINUS = "\N{PLUS-MINUS SIGN}"
@@ -62,6 +63,7 @@ class _Subject:
     holds_at: str = ""
     definition: Endpoint = field(default=ENDPOINTS["score"], compare=False)
     scale: float = 1.0
+    display_names: DisplayNames = field(default=NO_DISPLAY_NAMES, compare=False)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -173,6 +175,7 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
         without_collapsed: The same comparison without the collapsed runs. None if no run or every run has collapsed.
         definition: The endpoint as data. It may change between releases.
         scale: The size of the compared values. It may change between releases.
+        display_names: The record behind `names`. It may change between releases.
         estimate: The record behind `effect` and its interval. It may change between releases.
         unchecked: The p-value without `doubt`. It may change between releases, so use `unchecked_p`.
         accounts: The records behind `runs`. They may change between releases.
@@ -183,6 +186,12 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
     def label(self) -> str:
         """What was measured, as tables name it."""
         return self.definition.shown_as or self.endpoint
+
+    @property
+    def names(self) -> tuple[str, str]:
+        """`of` and `against` with the display names of their variants."""
+        of, against = (format_side_name(self.display_names.name_variants(side)) for side in self.sides)
+        return of, against
 
     @property
     def failure(self) -> Condition | None:

@@ -93,6 +93,7 @@ def account_for_runs(compared: ComparedSides, used: set[str]) -> tuple[RunUsage,
             is_planned=is_planned[run],
             collapse=collapses.get(run),
             reported=provenances[run].reported if run in provenances else "",
+            names=histories.runs.display_names,
         )
         accounts.append(account)
     return (*accounts, *selection.list_missing_runs(histories.runs))

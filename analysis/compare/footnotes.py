@@ -1,6 +1,6 @@
 """Names the method behind differences, and what collapses do to them, for the lines below a table."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 
 from minrl.analysis.compare.conditions import describe_unchecked
 from minrl.analysis.compare.difference import PairedDifference
@@ -11,7 +11,7 @@ from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.core.values import join_truncated
 
 
-def describe_test_methods(differences: Iterable[PairedDifference], names: Mapping[str, str] | None = None) -> list[str]:
+def describe_test_methods(differences: Iterable[PairedDifference]) -> list[str]:
     """One line for each method. If there are several, each line names its variants, or its endpoints."""
     compared = [difference for difference in differences if difference.n]
     explained = {difference.of for difference in compared if difference.method is not ComparisonMethod.numbers}
@@ -25,8 +25,8 @@ def describe_test_methods(differences: Iterable[PairedDifference], names: Mappin
         groups.setdefault((difference.method, difference.repeated == difference.of), []).append(difference)
     lines = []
     for (method, _), members in groups.items():
-        scope = f" for {_describe_method_scope(members, compared, names or {})}" if len(groups) > 1 else ""
-        lines.append(f"Method{scope}: {_describe_method(method, members, names or {})}")
+        scope = f" for {_describe_method_scope(members, compared)}" if len(groups) > 1 else ""
+        lines.append(f"Method{scope}: {_describe_method(method, members)}")
     return lines
 
 
@@ -38,23 +38,19 @@ def list_unchecked_notes(differences: Iterable[PairedDifference]) -> list[str]:
     return [f"Cannot be checked: {unknown}."] if unknown else []
 
 
-def _describe_method_scope(
-    members: Sequence[PairedDifference], all_differences: Sequence[PairedDifference], names: Mapping[str, str]
-) -> str:
-    variants = list(dict.fromkeys(member.of for member in members))
+def _describe_method_scope(members: Sequence[PairedDifference], all_differences: Sequence[PairedDifference]) -> str:
+    variants = {member.of: member.names[0] for member in members}
     endpoints = list(dict.fromkeys(member.label for member in members))
-    variant_names = join_truncated([names.get(name, name) for name in variants], 4)
+    variant_names = join_truncated(list(variants.values()), 4)
     if sum(difference.of in variants for difference in all_differences) == len(members):
         return variant_names
     covers_endpoints = sum(difference.label in endpoints for difference in all_differences) == len(members)
     return join_truncated(endpoints, 2) if covers_endpoints else f"{variant_names} in {join_truncated(endpoints, 2)}"
 
 
-def _describe_method(
-    method: ComparisonMethod, differences: Sequence[PairedDifference], names: Mapping[str, str]
-) -> str:
+def _describe_method(method: ComparisonMethod, differences: Sequence[PairedDifference]) -> str:
     first = differences[0]
-    against = names.get(first.against, first.against)
+    against = first.names[1]
     of_runs, against_runs = (
         _format_count_range(difference.counts[side] for difference in differences) for side in (0, 1)
     )
@@ -92,7 +88,7 @@ def _format_count_range(numbers: Iterable[int]) -> str:
 def describe_collapse_effects(differences: Sequence[PairedDifference]) -> list[str]:
     """Describes the differences of one endpoint with and without their collapsed runs."""
     parts = [
-        f"{difference.of} {format_effect_with_unit(difference)} with them, "
+        f"{difference.names[0]} {format_effect_with_unit(difference)} with them, "
         f"{describe_difference(difference.without_collapsed).text} without"
         for difference in differences
         if difference.without_collapsed is not None

@@ -224,7 +224,7 @@ def describe_side_columns(
 def name_evaluation_column(column: ResultColumn, evaluation: EvaluationColumn) -> ResultColumn:
     """The column under the name of its evaluation."""
     notes = [f"{evaluation.note}."] if evaluation.note else []
-    return replace(column, role="evaluation", heading=evaluation.label, notes=notes)
+    return replace(column, role="evaluation", heading=evaluation.name, notes=notes)
 
 
 def _describe_same_runs(
@@ -259,7 +259,7 @@ def _list_used_runs(difference: PairedDifference) -> list[str | None]:
 def _format_title(column: EndpointColumn, first: PairedDifference) -> str:
     words = column.definition.timed_subject + first.budget.at_equal
     relation = "times that of" if column.is_ratio else column.numbers.subtraction
-    title = f"{capitalize_title(words, first)}, {relation} {format_side(first.sides[1])}"
+    title = f"{capitalize_title(words, first)}, {relation} {format_side(first.sides[1], first.display_names)}"
     if first.ratio is None:
         title += format_baseline_mean(column)
     if any(result.difference.has_interval for result in column.ranked):
@@ -288,7 +288,8 @@ def _format_remark(ranked: AdjustedDifference, cell: ResultCell, words: str, num
         by_seed = [numbers.number(value, "+") for value in difference.units["difference"]]
         verdict = f"by seed: {join_truncated(by_seed, MIN_UNITS)}"
     elif not verdict and isfinite(difference.half_width):
-        noise_source = "other problems" if difference.over_problems else f"repeats of {difference.repeated}"
+        repeated = difference.names[difference.repeated != difference.of]
+        noise_source = "other problems" if difference.over_problems else f"repeats of {repeated}"
         verdict = f"no test; {noise_source} could move it by {numbers.number(difference.half_width)}"
     has_other_endpoint = difference.n and describe_endpoint(difference) != words
     cost = str(difference.cost) if difference.cost and difference.cost.is_large else ""

@@ -52,7 +52,8 @@ def format_other_measures(rows: Sequence[ResultRow], columns: Sequence[ResultCol
     def list_cells(column: ResultColumn) -> list[ResultCell]:
         return [column.cells[variant] for variant in variants]
 
-    table = [["", BASE_MODEL, against, *variants]]
+    names = {row.variant: row.name for row in rows}
+    table = [["", BASE_MODEL, *(names[variant] for variant in (against, *variants))]]
     if held_out:
         table.append(list_texts(main, "sampled", [cell.effect for cell in list_cells(main)]))
     for column in held_out:
@@ -68,7 +69,7 @@ def format_other_measures(rows: Sequence[ResultRow], columns: Sequence[ResultCol
             table.append(list_texts(column, column.heading, [cell.mean for cell in list_cells(column)]))
     lines = [line for line in zip(*table, strict=True) if any(line[1:])]
     texts = [text for line in lines[1:] for text in line[1:]]
-    title = f"Other measures: the mean of {against}, and differences from it"
+    title = f"Other measures: the mean of {names[against]}, and differences from it"
     if any(text.endswith(_STAR) for text in texts):
         title += f" ({_STAR}: significant)"
     legend = [f"{NOT_COMPARED}: not measured in the same runs."] if NOT_COMPARED in texts else []

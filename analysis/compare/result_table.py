@@ -18,6 +18,7 @@ from minrl.analysis.compare.ranking import AdjustedDifference
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.runs.completeness import RunState
 from minrl.core.values import pluralize
+from minrl.records.display_names import DisplayNames
 from minrl.records.plan import EMPTY_PLAN
 
 NOT_COMPARED = "-"
@@ -159,16 +160,17 @@ def describe_untested_columns(columns: Sequence[ResultColumn]) -> str:
     return f"{headings[0].upper()}{headings[1:]} {verb} from the main result's evaluation, and not tested."
 
 
-def format_side(variants: Sequence[str]) -> str:
-    """``grpo``, or ``the mean of raft and raftpp``."""
-    return variants[0] if len(variants) == 1 else f"the mean of {run_usage.join_with_conjunction(variants)}"
+def format_side(variants: Sequence[str], names: DisplayNames) -> str:
+    """``GRPO``, or ``the mean of RAFT and RAFT++``."""
+    listed = run_usage.join_with_conjunction(names.name_variants(variants))
+    return listed if len(variants) == 1 else f"the mean of {listed}"
 
 
 def describe_rows(runs: Runs, variants: Collection[str], ranked: Sequence[AdjustedDifference]) -> list[ResultRow]:
     """The baseline and the sides of `ranked`. Without any differences, a row for each of `variants`."""
-    states = _count_trial_states(runs)
+    states, names = _count_trial_states(runs), runs.display_names
     if not ranked:
-        return [ResultRow(variant, variant, dict(states.get(variant, {}))) for variant in variants]
+        return [ResultRow(variant, names.name_variant(variant), dict(states.get(variant, {}))) for variant in variants]
     ids_and_states = zip(runs.read_column("run_id"), runs.read_column("state"), strict=True)
     done = {run_id for run_id, state in ids_and_states if state == RunState.done}
 
@@ -179,7 +181,7 @@ def describe_rows(runs: Runs, variants: Collection[str], ranked: Sequence[Adjust
         issues = (run_usage.summarize_run_issues(accounts, variant, partners=not is_baseline) for variant in side)
         return ResultRow(
             variant=difference.against if is_baseline else difference.of,
-            name=format_side(side),
+            name=format_side(side, names),
             counts=dict(sum((states.get(variant, Counter()) for variant in side), Counter[str]())),
             issues=", ".join(filter(None, issues)),
             is_baseline=is_baseline,

@@ -4,13 +4,14 @@ Each estimate lists all runs that it was given, and a view shows this next to th
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.measures.collapses import Collapse
 from minrl.analysis.measures.statuses import PENDING_STATUSES, CompletionStatus, format_status_counts
 from minrl.analysis.runs import UNTRAINED_SUFFIX
 from minrl.analysis.runs.replicates import format_seed_ranges
+from minrl.records.display_names import NO_DISPLAY_NAMES, DisplayNames
 
 NO_PARTNER, NOT_MEASURED = "without a partner", "not measured"
 COLLAPSED = "collapsed"
@@ -48,6 +49,7 @@ class RunUsage:
     is_planned: bool = True
     collapse: Collapse | None = None
     reported: str = ""
+    names: DisplayNames = field(default=NO_DISPLAY_NAMES, compare=False)
 
     @property
     def used(self) -> bool:
@@ -92,7 +94,7 @@ def _list_unused_runs(accounts: Sequence[RunUsage]) -> RunReasons:
     variants = dict.fromkeys(run.variant for run in accounts)
 
     def describe_reason(run: RunUsage) -> str:
-        others = " or ".join(name for name in variants if name != run.variant)
+        others = " or ".join(run.names.name_variant(name) for name in variants if name != run.variant)
         return f"{NO_PARTNER} in {others}" if run.unused == NO_PARTNER and others else run.unused
 
     unused = [run for run in accounts if run.unused]
@@ -196,8 +198,8 @@ def _describe_run_issue(run: RunUsage) -> str:
 
 def summarize_issues_by_variant(accounts: Sequence[RunUsage]) -> list[str]:
     """``raft: 2 diverged``, for each variant that has a `summarize_run_issues`."""
-    variants = dict.fromkeys(run.variant for run in accounts)
-    return [f"{variant}: {text}" for variant in variants if (text := summarize_run_issues(accounts, variant))]
+    names = {run.variant: run.names.name_variant(run.variant) for run in accounts}
+    return [f"{name}: {text}" for variant, name in names.items() if (text := summarize_run_issues(accounts, variant))]
 
 
 def describe_runs_by_reason(reasons: Iterable[tuple[RunUsage, str]], seeds: bool = True) -> tuple[str, ...]:
@@ -213,7 +215,7 @@ def _group_by_cell_and_reason(reasons: Iterable[tuple[RunUsage, str]]) -> list[t
 
 
 def _describe_run_group(runs: Sequence[RunUsage], reason: str, seeds: bool) -> str:
-    name = f"{runs[0].point} {_format_seeds(runs)}" if seeds else runs[0].point
+    name = runs[0].names.name_variant(runs[0].point) + (f" {_format_seeds(runs)}" if seeds else "")
     return f"{name} ({reason}{_format_last_steps(reason, runs)})"
 
 

@@ -174,7 +174,7 @@ class RunSelection:
                         None, variant, cell, base, pair_key.seed, CompletionStatus.not_run
                     )
             missing += absent.values()
-        return [replace(run, unused=run.condition) for run in missing]
+        return [replace(run, unused=run.condition, names=pool.display_names) for run in missing]
 
 
 def select_compared_runs(

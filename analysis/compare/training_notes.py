@@ -70,7 +70,7 @@ def _note_skipped_updates(runs: ComparedRuns) -> Iterator[ComparisonNote]:
     shares = [skipped[variant] / count for variant, count in planned.items() if count]
     if shares and max(shares) - min(shares) >= _MIN_SKIPPED_GAP:
         for variant in filter(skipped.get, planned):
-            text = f"{variant} skipped {skipped[variant]} of {planned[variant]}"
+            text = f"{pool.display_names.name_variant(variant)} skipped {skipped[variant]} of {planned[variant]}"
             yield ComparisonNote(NoteKind.skipped_updates, (variant,), text, "updates with only rejected responses")
 
 

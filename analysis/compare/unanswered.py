@@ -34,7 +34,9 @@ def describe_unanswered(comparisons: Comparisons, column: ResultColumn, against:
         key = f"{section}/{metric}"
         shares = _read_means(comparisons, key, variants, reference) if key in comparisons.runs.logged else {}
         if concerned := _select_concerned(shares, scores, reference, comparisons.measure.is_share):
-            listed = [f"{model} {shares[model]:.0%}" for model in concerned]
+            listed = [
+                f"{comparisons.runs.display_names.name_variant(model)} {shares[model]:.0%}" for model in concerned
+            ]
             parts.append(f"{words} ({join_truncated(listed, _MAX_NAMED)})")
     if not parts:
         return None

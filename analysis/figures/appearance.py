@@ -1,12 +1,13 @@
 """A user's labels, colours, order and smoothing. All figures that are drawn within `use_appearance` follow them."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from html import unescape
 
 from minrl.core.escapes import escape_plotly, safe_figure_label
+from minrl.records.display_names import DisplayNames
 
 
 @dataclass(frozen=True)
@@ -44,6 +45,12 @@ def use_appearance(appearance: Appearance) -> Iterator[None]:
         yield
     finally:
         _current.reset(token)
+
+
+def use_display_names(names: DisplayNames) -> AbstractContextManager[None]:
+    """Adds the names from the sweep file to the present appearance, whose own labels stay."""
+    appearance = get_appearance()
+    return use_appearance(replace(appearance, labels={**names.variants, **appearance.labels}))
 
 
 def escape_label(text: str) -> str:

@@ -5,6 +5,7 @@ a user names.
 from collections.abc import Sequence
 from dataclasses import replace
 
+from minrl.analysis.figures.appearance import use_display_names
 from minrl.analysis.figures.canvas import Drawing, FigureHeading
 from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.figures.findings import (
@@ -107,9 +108,11 @@ def draw_metric_curves(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Draw
             sections = ", ".join(sorted({f"{name.partition('/')[0]}/*" for name in logged}))
             raise ConfigError(f"sweep {runs.sweep!r} has logged no metric {key!r}{suggestion}; it has {sections}")
     panels = [make_metric_panel(runs, key) for key in metric_keys]
-    heading = FigureHeading("Logged metrics", describe_late_means(runs, {panel.key: panel.title for panel in panels}))
     notes = list_scored_sample_notes(runs) if any(panel.key.startswith("rollout/") for panel in panels) else []
-    return draw_curve_panels("metrics", runs, x, panels, min(2, len(panels)), notes, heading, smooth_markers=True)
+    with use_display_names(runs.display_names):
+        finding = describe_late_means(runs, {panel.key: panel.title for panel in panels})
+        heading = FigureHeading("Logged metrics", finding)
+        return draw_curve_panels("metrics", runs, x, panels, min(2, len(panels)), notes, heading, smooth_markers=True)
 
 
 def _resolve_metric_key(runs: Runs, name: str) -> str:

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 
 from minrl.analysis.compare.comparisons import select_best_runs
+from minrl.analysis.figures.appearance import use_display_names
 from minrl.analysis.figures.canvas import Drawing
 from minrl.analysis.figures.style import normalize_variant_name
 from minrl.analysis.measures.benchmarks import with_benchmark_mean
@@ -87,7 +88,8 @@ class CurveFigure(_FigureDefinition):
 
     def __call__(self, runs: Runs, x: XAxis) -> Drawing | None:
         selected = self._select_runs(runs)
-        return None if self.needs(selected) else self.draw(selected, x)
+        with use_display_names(runs.display_names):
+            return None if self.needs(selected) else self.draw(selected, x)
 
 
 class SummaryFigure(_FigureDefinition):
@@ -95,7 +97,8 @@ class SummaryFigure(_FigureDefinition):
 
     def __call__(self, runs: Runs) -> Drawing | None:
         selected = self._select_runs(runs)
-        return None if self.needs(selected) else self.draw(selected)
+        with use_display_names(runs.display_names):
+            return None if self.needs(selected) else self.draw(selected)
 
 
 def pool_runs_for_figures(runs: Runs) -> Runs:

@@ -27,6 +27,7 @@ from minrl.analysis.statistics.means import Array
 from minrl.core import keys, run_score
 from minrl.core.guessed_verdicts import GUESSED_KEYS, has_guessed_verdicts
 from minrl.core.run_score import ACCURACY, MEAN_SCORE, Measure
+from minrl.records.display_names import HELD_OUT, DisplayNames
 
 WINDOW_SHARE = keys.LATE_SHARE  # share of the steps that count as early or late
 MIN_WINDOW_COVERAGE = 0.8  # a run with less than this share of a window's steps gets a note
@@ -375,6 +376,24 @@ def _label_named_evaluation(name: str, key: str) -> str:
     subject = "accuracy" if metric.startswith(keys.AVERAGE_AT) else metric.replace(run_score.PASS_AT, "pass@")
     owner = "the base model's " if section == "base_final" else ""
     return f"{owner}{subject.replace('_', ' ')} in {name if split_set == keys.VAL_ALL else f'{name}/{split_set}'}"
+
+
+def with_benchmark_name(endpoint: Endpoint, names: DisplayNames) -> Endpoint:
+    """The endpoint with the display name of its benchmark in its label, if the user has given one."""
+    evaluation, measured = keys.split_evaluation_key(endpoint.key)
+    section, _, rest = measured.partition("/")
+    split_set = rest.partition("/")[0]
+    if not names.benchmarks or section not in ("val", "final", "averaged", "base_final"):
+        return endpoint
+    label = endpoint.label
+    benchmark = "/".join(part for part in (evaluation, split_set) if part and part != keys.VAL_ALL)
+    if not benchmark and HELD_OUT in names.benchmarks and "held-out " in label:
+        label = f"{label.replace('held-out ', '', 1)} on {names.name_benchmark(HELD_OUT)}"
+    elif evaluation is not None and label.endswith(f" in {benchmark}"):
+        label = label.removesuffix(benchmark) + names.name_benchmark(benchmark)
+    elif benchmark and endpoint.what.startswith(benchmark):
+        label = label.removesuffix(endpoint.what) + endpoint.what.replace(benchmark, names.name_benchmark(benchmark), 1)
+    return endpoint if label == endpoint.label else replace(endpoint, shown_as=label)
 
 
 def name_k_of_pass(endpoint: Endpoint, key: str) -> Endpoint:

@@ -8,12 +8,13 @@ from minrl.analysis.runs.evaluations import list_evaluation_names, read_logged_e
 from minrl.core import keys, run_score
 from minrl.core.errors import ConfigError
 from minrl.core.values import pluralize
+from minrl.records.display_names import NO_DISPLAY_NAMES, DisplayNames
 
 
 class EvaluationColumn(NamedTuple):
     """The result in a named evaluation, or in one of its held-out sets.
 
-    label: its name in tables and in `--metric`. endpoint: its metric.
+    label: its id, as in `--metric`. endpoint: its metric.
     settings: those that differ from the trials'. left_out: the evaluation's questions that a trial has trained on.
     """
 
@@ -21,12 +22,17 @@ class EvaluationColumn(NamedTuple):
     endpoint: str
     settings: tuple[str, ...] = ()
     left_out: int = 0
+    names: DisplayNames = NO_DISPLAY_NAMES
+
+    @property
+    def name(self) -> str:
+        return self.names.name_benchmark(self.label)
 
     @property
     def note(self) -> str:
         if not self.left_out:
             return ""
-        name = self.label.partition("/")[0]
+        name = self.names.name_benchmark(self.label.partition("/")[0])
         return f"{name} leaves out {pluralize(self.left_out, 'question')} of the training set, for all trials"
 
 
@@ -46,7 +52,7 @@ def _list_columns(runs: Runs, name: str) -> list[EvaluationColumn]:
     has_benchmarks = len(sets) > 1 and any(setting.startswith("task.params.eval") for setting in settings)
     labels = {f"{name}/{split_set}": split_set for split_set in sets} if has_benchmarks else {name: keys.VAL_ALL}
     return [
-        EvaluationColumn(label, key, settings, int(counts.max(initial=0)))
+        EvaluationColumn(label, key, settings, int(counts.max(initial=0)), runs.display_names)
         for label, split_set in labels.items()
         if (key := _find_key(runs, name, split_set, choose_runs_measure(runs).metric))
     ]

@@ -52,7 +52,7 @@ def print_all_differences(
     differences = [ranked.difference for ranked in columns[0].ranked]
     against = differences[0].against
     has_no_contrasts = all(len(side) == 1 for difference in differences for side in difference.sides)
-    names = {name: name for name in (against, *comparisons.variants, *(difference.of for difference in differences))}
+    names = {against: differences[0].names[1]} | {difference.of: difference.names[0] for difference in differences}
     console = open_console()
     width = PIPE_WIDTH if markdown or not console.is_terminal else console.width
     has_benchmarks = (
@@ -166,14 +166,14 @@ def print_pair_details(comparisons: Comparisons, columns: Sequence[EndpointColum
     against = columns[0].ranked[0].difference.against
     by_endpoint = compare_at_all_endpoints(comparisons, variant, against)
     changed_settings = list_differing_settings(select_studied_settings(comparisons.runs), variant, against)
-    console = open_console()
+    console, names = open_console(), columns[0].ranked[0].difference.names
     same_settings_note = (
         "base is what a run starts from"
         if has_untrained(comparisons.runs)
-        else f"{variant} and {against} have equal settings"
+        else f"{' and '.join(names)} have equal settings"
     )
     if changed_settings:
-        _print_table(build_settings_table(changed_settings, variant, against), markdown)
+        _print_table(build_settings_table(changed_settings, *names), markdown)
     else:
         _print_lines(f"{same_settings_note}.", markdown)
     console.print()

@@ -18,8 +18,8 @@ HELD_OUT = "held_out"  # the id of the planned evaluation as a whole, which has 
 class DisplayNames:
     """The key ``display_names`` of a sweep file. Both mappings are by id."""
 
-    variants: Mapping[str, str] = field(default_factory=dict)
-    benchmarks: Mapping[str, str] = field(default_factory=dict)
+    variants: Mapping[str, str] = field(default_factory=dict, hash=False)
+    benchmarks: Mapping[str, str] = field(default_factory=dict, hash=False)
 
     def name_variant(self, label: str) -> str:
         """The name of a variant or a grid cell: ``GRPO, n=8`` for ``grpo, n=8``. Without one, the label itself."""

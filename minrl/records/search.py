@@ -12,6 +12,7 @@ from typing import TypedDict, cast
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json, write_checksummed_json
 from minrl.core.values import format_axis_values, pluralize
+from minrl.records.display_names import NO_DISPLAY_NAMES, DisplayNames
 from minrl.records.plan import DroppedValue, Plan, SearchOutcome, read_plan
 
 SEARCH_FILE = "search.json"
@@ -97,10 +98,10 @@ def read_fault(value: DroppedValue) -> str | None:
     return match[1] if match else None
 
 
-def describe_dropped_values(dropped: Sequence[DroppedValue]) -> list[str]:
+def describe_dropped_values(dropped: Sequence[DroppedValue], names: DisplayNames = NO_DISPLAY_NAMES) -> list[str]:
     """A line for each: ``grpo, lr_scale=9 after 2 seeds: 17.2 points behind lr_scale=1``."""
     return [
-        f"{', '.join([value['variant'], *format_axis_values(value['values'])])} "
+        f"{', '.join([names.name_variant(value['variant']), *format_axis_values(value['values'])])} "
         f"after {pluralize(value['num_seeds'], 'seed')}: {value['reason']}"
         for value in dropped
     ]

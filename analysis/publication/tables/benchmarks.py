@@ -121,14 +121,14 @@ def format_score_table(
         return format_share_in_points(value) if in_percent else format_metric_value(value, scale, 3)
 
     sets = dict(zip(table["set"], table["k"], strict=True))
-    against = next((entry.difference.against for entry in ranked.values()), "")
+    against = next((entry.difference.names[1] for entry in ranked.values()), "")
     mean_column = next((name for _, name in ranked), None)
     has_runs = bool(table["runs"].max() > 1 or table["not_complete"].any())
     has_stars = any(entry.difference.is_tested for entry in ranked.values())
     rows = []
     for (method, grid_cell), method_rows in table.groupby(["method", "point"], sort=False):
         cells = {row["set"]: row for row in method_rows.to_dict("records")}
-        row = [str(method) if names is None else names.get(str(grid_cell), str(method))]
+        row = [runs.display_names.name_variant((names or {}).get(str(grid_cell), str(method)))]
         for name in sets:
             text = _format_mean_with_interval(cells[name], format_value, intervals)
             if has_stars:
@@ -155,7 +155,10 @@ def format_score_table(
 
 
 def _format_column_heading(name: str, k: int, runs: Runs) -> str:
-    return (name.replace("_", " ") if runs.has_standard_metrics else name) + (f", average@{k}" if k else "")
+    heading = runs.display_names.name_benchmark(name)
+    return (name.replace("_", " ") if heading == name and runs.has_standard_metrics else heading) + (
+        f", average@{k}" if k else ""
+    )
 
 
 def _build_table_note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool, with_difference: bool) -> str:

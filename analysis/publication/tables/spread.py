@@ -37,7 +37,7 @@ def render_seed_spread_markdown(runs: Runs) -> str | None:
             cells = [format_sd(float(sd)) or "-" for sd in table.loc[grid_cell].to_numpy()]
             limits = seeds.loc[grid_cell].to_numpy()
             count = "-".join(map(str, dict.fromkeys(limits)))
-            rows.append([style.name, *cells, count])
+            rows.append([runs.display_names.name_variant(style.name), *cells, count])
     lines.append(TextTable(["method", *(f"step {step:.0f}" for step in table.columns), "runs"], rows, "lr").markdown())
     lines += [
         "",
