@@ -2,6 +2,7 @@
 
 import os
 import warnings
+from pathlib import Path
 
 from starlette.types import ASGIApp
 
@@ -32,3 +33,10 @@ def make_mlflow_app(uri: str) -> ASGIApp:
         handlers.initialize_backend_stores(uri, uri, artifact_root)
     app: ASGIApp = create_fastapi_app()
     return app
+
+
+def read_index_page() -> str:
+    """The HTML that loads MLflow's pages. Call `make_mlflow_app` first."""
+    from mlflow.server import app
+
+    return Path(str(app.static_folder), "index.html").read_text("utf-8")

@@ -1,8 +1,8 @@
-"""The start page of `minrl ui`. It stores the sweep's view in the browser, and then opens MLflow's page.
+"""The start page of `minrl ui`: MLflow's own page, with a script that first stores the sweep's view in the browser.
 
-MLflow applies a saved view only until the next reload. It then shows the view that the browser remembers. The browser
-also holds the colours of groups, MLflow's mode, and whether the assistant has opened once. MLflow does not document
-these entries, so tests check them in a browser. Its own pages stay unchanged.
+MLflow applies a saved view only until the next reload. It then shows the view that the browser remembers, so each
+reload must update that. The browser also holds the colours of groups, MLflow's mode, and whether the assistant has
+opened once. MLflow does not document these entries, so tests check them in a browser.
 """
 
 import json
@@ -14,16 +14,19 @@ from anyio import to_thread
 from starlette.responses import HTMLResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from minrl.analysis.figures.style import assign_series_styles
+from minrl.analysis.figures.style import BLACK, INDIGO, WINE, assign_series_styles
 from minrl.core.errors import ConfigError
 from minrl.records.tracking.view import SweepPage, format_group_id, sweep_page_path
 
-START_PATH = "/minrl-start"
 WAIT_SECONDS = 5
-_HEAD = """<!doctype html>
+# MLflow has one colour for both of its modes. These replace those that its dark mode would hide.
+_LIGHTER_COLOURS = {BLACK: "#96704B", INDIGO: "#6A6FE0", WINE: "#C7366F"}
+_HEADERS = {"Cache-Control": "no-store", "X-Frame-Options": "SAMEORIGIN"}
+_WAITING_PAGE = """<!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="color-scheme" content="light dark">
-<title>MLflow</title><link rel="icon" href="data:,">
+<meta http-equiv="refresh" content="{seconds}"><title>MLflow</title><link rel="icon" href="data:,">
 <body style="font: 16px/1.5 system-ui, sans-serif; max-width: 34em; margin: 15vh auto; padding: 0 1em">
+<p>{reason}</p><p>This page updates itself. <a href="/?all">Open MLflow</a>
 """
 _SCRIPT = """<script>
 const start = %s;
@@ -34,41 +37,63 @@ try {
     localStorage.setItem("mlflow.workflowType_v1", '"machine_learning"');
   }
   // The user's changes stay until minrl has another view.
-  if (start.view && localStorage.getItem(`minrl.${start.key}`) !== start.view) {
+  const offered = JSON.stringify([start.view, start.colours]);
+  if (start.view && localStorage.getItem(`minrl.${start.key}`) !== offered) {
     const colours = JSON.parse(localStorage.getItem("experimentRunColors") ?? "{}");
     localStorage.setItem("experimentRunColors", JSON.stringify({ ...colours, ...start.colours }));
     localStorage.setItem(start.key, start.view);
-    localStorage.setItem(`minrl.${start.key}`, start.view);
+    localStorage.setItem(`minrl.${start.key}`, offered);
   }
 } finally {
-  location.replace("/" + (location.hash || start.path));
+  if (!location.hash) history.replaceState(null, "", `/${start.path}`);
 }
+</script>
+"""
+# Bars get their names, and more than four curves get no bands, as in the dashboard. MLflow has no setting for either.
+_CHART_ADDITIONS = """<style>
+.scatterlayer:has(.trace:nth-child(9)) .js-fill { display: none; }
+.minrl-name { font: 12px sans-serif; fill: white; stroke: #000000b0; stroke-width: 3px; paint-order: stroke; }
+</style>
+<script type="module">
+const SVG = "http://www.w3.org/2000/svg";
+function nameBars(plot) {
+  plot.querySelectorAll(".barlayer .point").forEach((bar, index) => {
+    const name = bar.querySelector(".minrl-name") ?? bar.appendChild(document.createElementNS(SVG, "text"));
+    name.classList.add("minrl-name");
+    const { x, y, height } = bar.querySelector("path").getBBox();
+    name.setAttribute("transform", `translate(${x + 6} ${y + height / 2 + 4})`);
+    const text = plot.data[0].names[index] ?? "";
+    if (name.textContent !== text) name.textContent = text;
+  });
+}
+new MutationObserver(() => {
+  for (const plot of document.querySelectorAll(".js-plotly-plot:has(.barlayer .point)")) {
+    if (plot.data?.length === 1 && plot.data[0].names) nameBars(plot);
+  }
+}).observe(document.body, { subtree: true, childList: true, attributeFilter: ["d"] });
 </script>
 """
 
 
-def add_start_page(app: ASGIApp, find_page: Callable[[], SweepPage]) -> ASGIApp:
-    """`app` with the page `START_PATH`. It calls `find_page` for each visit, and waits while that raises an error."""
+def add_start_page(app: ASGIApp, index: str, find_page: Callable[[], SweepPage]) -> ASGIApp:
+    """`app`, whose page `index` gets the view. It calls `find_page` for each visit, and waits while that fails."""
 
     def render() -> str:
         try:
-            return render_start_page(find_page())
+            return index.replace("</head>", f"{render_view_script(find_page())}{_CHART_ADDITIONS}</head>", 1)
         except ConfigError as error:
-            refresh = f'<meta http-equiv="refresh" content="{WAIT_SECONDS}">'
-            return (
-                f'{_HEAD}{refresh}<p>{escape(str(error))}</p><p>This page updates itself. <a href="/">Open MLflow</a>'
-            )
+            return _WAITING_PAGE.format(seconds=WAIT_SECONDS, reason=escape(str(error)))
 
     async def route(scope: Scope, receive: Receive, send: Send) -> None:
         responder = app
-        if scope["type"] == "http" and scope["path"] == START_PATH:
-            responder = HTMLResponse(await to_thread.run_sync(render), headers={"Cache-Control": "no-store"})
+        if scope["type"] == "http" and scope["path"] == "/" and not scope["query_string"]:
+            responder = HTMLResponse(await to_thread.run_sync(render), headers=_HEADERS)
         await responder(scope, receive, send)
 
     return route
 
 
-def render_start_page(page: SweepPage) -> str:
+def render_view_script(page: SweepPage) -> str:
     start: dict[str, object] = {"path": page.path}
     if page.state:
         # MLflow keeps these parts of a view in the address.
@@ -79,14 +104,14 @@ def render_start_page(page: SweepPage) -> str:
             "view": json.dumps(page.state),
             "colours": {format_group_id(cell): colour for cell, colour in choose_group_colours(page.cells).items()},
         }
-    return _HEAD + _SCRIPT % json.dumps(start).replace("<", "\\u003c")
+    return _SCRIPT % json.dumps(start).replace("<", "\\u003c")
 
 
 def choose_group_colours(cells: Sequence[str]) -> dict[str, str]:
     """The colours of minrl's figures. MLflow draws no dashes, so cells that differ only in these get lighter shades."""
     by_colour: dict[str, list[str]] = {}
     for cell, style in assign_series_styles(cells).items():
-        by_colour.setdefault(style.colour, []).append(cell)
+        by_colour.setdefault(_LIGHTER_COLOURS.get(style.colour, style.colour), []).append(cell)
     return {
         cell: _lighten(colour, 0.75 * index / len(alike))
         for colour, alike in by_colour.items()

@@ -31,17 +31,12 @@ def listen_on_free_port(port: int | None, first: int) -> socket.socket:
     raise ConfigError(f"ports {first} to {first + NUM_PORTS_TO_TRY - 1} are taken: choose one with --port")
 
 
-def serve_with_token(
-    app: ASGIApp, listener: socket.socket, announce: Callable[[str], None], start_path: str = "/"
-) -> None:
-    """Serves `app` until Ctrl-C, SIGTERM or the end of the terminal. `announce` prints the address with the token.
-
-    start_path: where this address leads a browser.
-    """
+def serve_with_token(app: ASGIApp, listener: socket.socket, announce: Callable[[str], None]) -> None:
+    """Serves `app` until Ctrl-C, SIGTERM or the end of the terminal. `announce` prints the address with the token."""
     token = read_or_create_token()
     # Its log of requests would have the token. For a request that Ctrl-C interrupts, it would print forty lines.
     config = uvicorn.Config(
-        TokenGuard(app, token, start_path),
+        TokenGuard(app, token),
         log_level="critical",
         access_log=False,
         proxy_headers=False,

@@ -30,9 +30,12 @@ LOGIN_PAGE = """<!doctype html>
 <body style="font: 16px/1.5 system-ui, sans-serif; max-width: 34em; margin: 15vh auto; padding: 0 1em">
 <h1>This page needs a token</h1>
 <p>Open the address that <code>minrl dashboard</code> or <code>minrl ui</code> has printed, or paste its token here.</p>
-<form><input name="token" type="password" aria-label="Token" size="30" autofocus> <button>Open</button></form>
+{notice}<form><input name="token" type="password" aria-label="Token" size="30" autofocus> <button>Open</button></form>
 </body></html>
 """
+WRONG_TOKEN_NOTICE = (
+    '<p role="alert"><b>This token is not valid.</b> Use the one that the running server has printed.</p>'
+)
 
 log = logging.getLogger(__name__)
 
@@ -75,8 +78,8 @@ class TokenGuard:
     contain the token, and is only valid from the account that got it. Pages of other ports cannot use it either.
     """
 
-    def __init__(self, app: ASGIApp, token: str, start_path: str = "/") -> None:
-        self._app, self._token, self._start_path = app, token, start_path
+    def __init__(self, app: ASGIApp, token: str) -> None:
+        self._app, self._token = app, token
         self._cookie_name = f"minrl-{self._sign('name')[:8]}"  # tunnels to several machines share one host name
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -95,11 +98,14 @@ class TokenGuard:
         is_own_page = origin is None or origin.partition("://")[2] == request.headers.get("host")
         if cookie and is_own_page and _is_equal(cookie, await self._compute_cookie(request)):
             return self._app
-        return HTMLResponse(LOGIN_PAGE, 401) if is_page else PlainTextResponse(REJECTION, 401)
+        if not is_page:
+            return PlainTextResponse(REJECTION, 401)
+        notice = WRONG_TOKEN_NOTICE if "token" in request.query_params else ""
+        return HTMLResponse(LOGIN_PAGE.format(notice=notice), 401)
 
     async def _log_in(self, request: HTTPConnection, path: str) -> Response:
         """Sets the cookie, and opens the page without the token, which then is in no bookmark or screenshot."""
-        response = RedirectResponse(self._start_path if path == "/" else "/" + path.lstrip("/"), 303)
+        response = RedirectResponse("/" + path.lstrip("/"), 303)
         response.set_cookie(self._cookie_name, await self._compute_cookie(request), COOKIE_SECONDS, httponly=True)
         return response
 

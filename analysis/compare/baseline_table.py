@@ -35,7 +35,7 @@ from minrl.analysis.measures import headlines
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.budget import describe_budget, metric_supports_budget
 from minrl.analysis.measures.end_scores import END_SCORE_ALIASES
-from minrl.analysis.measures.endpoints import Endpoint
+from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint
 from minrl.analysis.measures.named_evaluations import EvaluationColumn, list_evaluation_columns
 from minrl.analysis.measures.outcomes import is_averaged_weights_key
 from minrl.analysis.measures.x_axis import XAxis
@@ -72,6 +72,7 @@ DIFFERENCE_COLUMNS = [
     "ratio_low",
     "ratio_high",
 ]
+MAX_RATIO_MISMATCH = 1.5  # the factor by which a shown ratio may differ from that of the means
 _MAX_LISTED = 20  # above this number, `describe_hidden_metrics` lists sections such as perf/* instead of single metrics
 
 
@@ -109,7 +110,16 @@ class EndpointColumn:
     def is_ratio(self) -> bool:
         """Whether all of its differences are shown as ratios."""
         shown = [result.difference for result in self.ranked if result.difference.has_numbers]
-        return bool(shown) and all(difference.ratio for difference in shown)
+        return bool(shown) and all(map(self._has_fitting_ratio, shown))
+
+    def _has_fitting_ratio(self, difference: PairedDifference) -> bool:
+        """Whether it has a ratio that fits the means next to it. One run near 0 moves a geometric mean far away."""
+        if difference.ratio is None:
+            return False
+        if difference.unit == LOG_RATIO or not self.level > 0:
+            return True
+        of_means = 1 + difference.effect / self.level
+        return 1 / MAX_RATIO_MISMATCH <= of_means / difference.ratio.value <= MAX_RATIO_MISMATCH
 
     def describe_cell(self, result: AdjustedDifference) -> ResultCell:
         """One of its differences as text."""

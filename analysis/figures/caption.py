@@ -1,5 +1,9 @@
 """Writes captions: the sweep, its model and task, seeds, commit, meaning of the band, and unfinished trials."""
 
+from collections.abc import Iterator
+
+import pandas as pd
+
 from minrl.analysis.compare.best_value_notes import format_best_cell, name_axes
 from minrl.analysis.figures.style import assign_series_styles
 from minrl.analysis.measures.curves import BAND_LABEL, BAND_LABEL_OVER_BASES
@@ -7,11 +11,13 @@ from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.statuses import describe_incomplete_cells
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.axis_rules import BEST
+from minrl.analysis.runs.axis_rules import BEST, is_learning_rate
 from minrl.analysis.runs.frames import format_setting_value, list_used_axis_values
 from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges, has_base_model_per_seed, list_base_seeds
 from minrl.analysis.runs.setups import describe_run_setup
+from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
 from minrl.core.guessed_verdicts import GUESSED_NOTE, has_guessed_verdicts
+from minrl.core.values import join_truncated
 
 
 def build_caption(runs: Runs, *notes: str, band: bool = True, paired: bool = False, unfinished: bool = True) -> str:
@@ -35,7 +41,8 @@ def build_caption(runs: Runs, *notes: str, band: bool = True, paired: bool = Fal
         sweep += f" ({', '.join(settings)})"
     if model_and_task := describe_run_setup(runs):
         sweep += f": {model_and_task}"
-    sentences = [sweep, _describe_seeds(runs, band, paired), describe_best_values(runs), *notes]
+    sentences = [sweep, _describe_seeds(runs, band, paired), describe_best_values(runs)]
+    sentences += [*_describe_own_learning_rates(runs), *notes]
     shows_guessed_accuracy = has_guessed_verdicts(runs.all_keys) and choose_runs_measure(runs).is_share
     if shows_guessed_accuracy and not any(GUESSED_NOTE in note for note in notes if note):
         sentences.append(GUESSED_NOTE.capitalize())
@@ -51,6 +58,19 @@ def describe_best_values(runs: Runs) -> str:
     cells = dict(zip(runs.read_column("variant"), list_used_axis_values(runs.runs, axes), strict=True))
     values = [f"{format_best_cell(values)} for {variant}" for variant, values in cells.items() if values]
     return f"At the best {name_axes(axes)}: {', '.join(values)}" if values else ""
+
+
+def _describe_own_learning_rates(runs: Runs) -> Iterator[str]:
+    """A sentence for each learning rate in which variants differ, although it is no axis."""
+    table, variants = runs.runs, runs.read_column("variant")
+    for key in filter(is_learning_rate, table.columns.difference([*runs.axes, *runs.axis_rules])):
+        variants_by_value: dict[str, dict[str, None]] = {}
+        for variant, value in zip(variants, table[key], strict=True):
+            if pd.notna(value) and variant != UNTRAINED_VARIANT:
+                variants_by_value.setdefault(format_setting_value(value), {})[variant] = None
+        if len(variants_by_value) > 1:
+            values = [f"{value} for {join_truncated(list(names), 3)}" for value, names in variants_by_value.items()]
+            yield f"Variants differ in {key}: {'; '.join(values)}"
 
 
 def _format_sweep_names(runs: Runs) -> str:

@@ -39,6 +39,9 @@ class _CurveTable(NamedTuple):
         return pd.DataFrame(self.values, self.x, pd.Index(self.run_ids, dtype="object", name="run_id"))
 
 
+_EMPTY_TABLE = _CurveTable(np.empty(0), np.empty(0, object), np.empty((0, 0)))
+
+
 def compute_mean_curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.DataFrame:
     """One mean curve per grid cell for the metric `key`. Empty if no run has logged it.
 
@@ -95,7 +98,7 @@ def iter_curves_by_cell(
 
 def _iter_cell_tables(runs: Runs, key: str, x: XAxis, window: int) -> Iterator[tuple[str, _CurveTable]]:
     cells = runs.cached(_group_runs_by_cell, lambda: _group_runs_by_cell(runs))
-    tables = zip(cells, _iter_group_tables(runs, key, cells.values(), x, window), strict=True)
+    tables = zip(cells, _iter_group_tables(runs, key, cells.values(), x, window, are_seeds=True), strict=True)
     return ((cell, table) for cell, table in tables if len(table.run_ids))
 
 
@@ -104,9 +107,12 @@ def _group_runs_by_cell(runs: Runs) -> dict[str, list[str]]:
 
 
 def _iter_group_tables(
-    runs: Runs, key: str, groups: Iterable[Collection[str]], x: XAxis, window: int
+    runs: Runs, key: str, groups: Iterable[Collection[str]], x: XAxis, window: int, are_seeds: bool = False
 ) -> Iterator[_CurveTable]:
-    """Yields the curves of each group of runs. Smoothing and costs are computed once for all groups."""
+    """Yields the curves of each group of runs. Smoothing and costs are computed once for all groups.
+
+    are_seeds: as in `_interpolate_on_grid`.
+    """
     metric_table = _read_smoothed_metric(runs, key, window)
     spent = _read_run_costs(runs, x, metric_table)
     steps = metric_table.index.to_numpy()
@@ -121,7 +127,7 @@ def _iter_group_tables(
             logged = ~np.isnan(group_values).all(axis=1)
             yield _CurveTable(steps[logged], run_ids[columns], group_values[logged])
         else:
-            yield _interpolate_on_grid({run_id: costs[run_id] for run_id in run_ids[columns]})
+            yield _interpolate_on_grid({run_id: costs[run_id] for run_id in run_ids[columns]}, are_seeds)
 
 
 def _read_smoothed_metric(runs: Runs, key: str, window: int) -> pd.DataFrame:
@@ -187,18 +193,27 @@ def index_curves_by_cost(metric_table: pd.DataFrame, spent: pd.DataFrame) -> dic
     return by_run
 
 
-def _interpolate_on_grid(by_run: dict[str, tuple[Array, Array]]) -> _CurveTable:
+def _interpolate_on_grid(by_run: dict[str, tuple[Array, Array]], are_seeds: bool) -> _CurveTable:
     """Interpolates all runs on one grid, with as many values as the longest curve. NaN outside a run's own range.
 
     The grid ends where the first of the longest runs ends. After that, the mean would be over fewer and fewer seeds,
     and jump. Runs that logged less (stopped or still running) do not shorten the grid.
+
+    Runs may have no range in common, as with one final value each. If they `are_seeds` of one grid cell, their values
+    then stand at their mean cost. Other runs get no values, because they cannot be compared at equal cost.
     """
     by_run = {run_id: curve for run_id, curve in by_run.items() if len(curve[0])}
     if not by_run:
-        return _CurveTable(np.empty(0), np.empty(0, object), np.empty((0, 0)))
+        return _EMPTY_TABLE
     max_length = max(len(x) for x, _ in by_run.values())
     start = max(x[0] for x, _ in by_run.values())
     end = min(x[-1] for x, _ in by_run.values() if len(x) == max_length)
+    if start > end:
+        longest = {run_id: curve for run_id, curve in by_run.items() if len(curve[0]) == max_length and are_seeds}
+        if not longest:
+            return _EMPTY_TABLE
+        costs, values = zip(*longest.values(), strict=True)
+        return _CurveTable(np.mean(costs, axis=0), np.array(list(longest), dtype=object), np.array(values).T)
     grid = np.linspace(start, end, max_length)
     columns = [np.interp(grid, *curve, left=np.nan, right=np.nan) for curve in by_run.values()]
     return _CurveTable(grid, np.array(list(by_run), dtype=object), np.array(columns).T)

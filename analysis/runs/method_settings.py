@@ -53,8 +53,18 @@ def read_method_settings(method: str) -> Mapping[str, Any]:
     return settings | {f"algorithm.{name}": value for name, value in content.items()}
 
 
+def describe_method(method: str) -> str:
+    """A preset's name, or else the preset with its further settings: ``grpo with rollout.n=4``."""
+    preset, changes = CHANGED_PRESETS.get(method, (method, {}))
+    return f"{preset} with {', '.join(_format_overrides(changes))}" if changes else preset
+
+
+def _format_overrides(settings: Mapping[str, Any]) -> list[str]:
+    return [f"{key}={format_scalar(value)}" for key, value in settings.items()]
+
+
 def format_variant_line(method: str) -> str:
     """The line that adds a known method to the `variants` of a sweep file: ``grpo: [algorithm=grpo]``."""
     preset, changes = CHANGED_PRESETS.get(method, (method, {}))
-    overrides = [f"algorithm={preset}", *(f"{key}={format_scalar(value)}" for key, value in changes.items())]
+    overrides = [f"algorithm={preset}", *_format_overrides(changes)]
     return f"{method}: [{', '.join(overrides)}]"

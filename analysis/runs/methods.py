@@ -14,7 +14,12 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import IGNORED_SETTINGS
 from minrl.analysis.runs.contents import find_standard_runs
 from minrl.analysis.runs.frames import format_setting_value
-from minrl.analysis.runs.method_settings import format_variant_line, list_known_methods, read_method_settings
+from minrl.analysis.runs.method_settings import (
+    describe_method,
+    format_variant_line,
+    list_known_methods,
+    read_method_settings,
+)
 from minrl.analysis.runs.settings import get_settings_by_variant, select_studied_settings
 from minrl.analysis.runs.stores.history import matches_any_glob
 from minrl.analysis.runs.tuning import list_tuned_settings
@@ -134,7 +139,7 @@ def match_methods(
             )
         else:
             labels[method] = label
-            caveats[method] = f"the variant {label} is used as the method {method}, although it has {values}"
+            caveats[method] = f"the variant {label} counts as {describe_method(method)}, although it has {values}"
     return MethodMatches(
         {method: labels[method] for method in requested if method in labels},
         questions,
@@ -159,8 +164,8 @@ def match_configs(configs: Mapping[str, TrialConfig], methods: Iterable[str]) ->
 
 def _ask_which_variant(method: str, labels: Collection[str]) -> str:
     return (
-        f"several variants fit the method {method} ({', '.join(labels)}): label one of them {method} in the sweep "
-        "file, or leave out the others with study.with_variants([...]) in Python"
+        f"several variants fit the method {describe_method(method)} ({', '.join(labels)}): label one of them {method} "
+        "in the sweep file, or leave out the others with study.with_variants([...]) in Python"
     )
 
 

@@ -19,10 +19,9 @@ class ResolvedSources:
     own: minrl's sweeps, sweep files, archives and imported studies.
     study: all other sources, read as one study.
     lines, warnings: how they were read. See also `list_stored_import_warnings`.
-    arguments: the words that open the same runs in another command.
     baselines: the runs of baseline files.
     until: the step of the earlier end at which minrl's sweeps are read.
-    names, options: the two parts of `arguments`.
+    names, options: what opens the same runs in another command.
     """
 
     own: tuple[str, ...]
@@ -31,7 +30,6 @@ class ResolvedSources:
     study: Runs | None = None
     lines: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
-    arguments: tuple[str, ...] = ()
     baselines: tuple[Runs, ...] = ()
     until: int | None = None
     names: tuple[str, ...] = ()

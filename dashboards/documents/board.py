@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -19,11 +20,15 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.run_score import Measure
 from minrl.dashboards.documents.session import DashboardSession
+from minrl.records.cached_folders import list_unfinished_folders
 from minrl.records.plan import EMPTY_PLAN, read_plan
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, list_sweep_names, read_ledger
 from minrl.sweeps.progress.history import format_utc_time
 from minrl.sweeps.progress.logged_warnings import find_run_warnings
 from minrl.sweeps.progress.variant_scores import choose_sweep_measure
+from minrl.sweeps.running.locks import is_sweep_running
+from minrl.sweeps.storage.shared_folder import SharedFolder
+from minrl.sweeps.storage.trial import BASES_DIR
 
 TrialCell = dict[str, Any]
 INTERRUPTED_REASON = "its process has ended: run the sweep again to resume from the last checkpoint"
@@ -31,6 +36,8 @@ INTERRUPTED_REASON = "its process has ended: run the sweep again to resume from 
 
 def board(session: DashboardSession) -> dict[str, Any]:
     """Returns the state of all trials. Each entry of `sweeps` has name, measure, submitted (text), seeds and rows.
+
+    That of a runs folder also has waiting: why its planned trials do not start.
 
     Each row has a point, and a cell for each seed, which is None if this trial is not planned. A cell has standing,
     step, steps, accuracy (`TrialRow.read_newest_result`), is_score (whether that is the result of a finished trial),
@@ -67,8 +74,21 @@ def _build_board_from_ledger(session: DashboardSession, name: str, runs: Runs | 
         "name": name,
         "measure": measure.word,
         "submitted": format_utc_time(_read_submission_time(session, name)),
+        "waiting": _explain_waiting(session.runs_dir / name, rows),
         **_arrange_cells_by_seed(cells),
     }
+
+
+def _explain_waiting(sweep_dir: Path, rows: Sequence[TrialRow]) -> str | None:
+    """Why no trial runs although some are planned; None otherwise."""
+    states = {row.state for row in rows}
+    if TrialState.planned not in states or TrialState.running in states:
+        return None
+    if not is_sweep_running(SharedFolder(sweep_dir)):
+        return "No process runs this sweep at the moment."
+    if list_unfinished_folders(sweep_dir.parent / BASES_DIR):
+        return "A base model is being trained. Its trials start after that."
+    return "The next trials are starting."
 
 
 def _build_trial_cell(

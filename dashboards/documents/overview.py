@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.analysis.claims.claims_file import CLAIMS_FILE, find_claims_file
-from minrl.analysis.figures.caption import build_caption
+from minrl.analysis.figures.caption import build_caption, describe_best_values
 from minrl.analysis.figures.findings import describe_too_few_runs
 from minrl.analysis.figures.style import assign_series_styles
 from minrl.analysis.measures.outcomes import has_single_runs
@@ -33,7 +33,8 @@ def overview(session: DashboardSession) -> dict[str, Any]:
 
     title; of (models and tasks); caption; version; running (whether any run is); finished (the number of runs).
     has_claims: whether claims were planned for this sweep. python: the call that opens the runs, or None.
-    smoothing: the default window of the metrics that have one. points: id, variant, name, colour, dash, runs.
+    smoothing: the default window of the metrics that have one. points: id, variant, name, colour, dash, runs,
+    is_compared (whether differences use it). best: a sentence on the values that they use, or "".
     sections, health: title, panels. A panel has metric, title, unit, markers and zero. others: metrics without a panel.
     compared: the panels that have differences.
     x: id, label. against: the default baseline. too_few: a sentence if no variant has enough runs for an interval.
@@ -47,6 +48,7 @@ def overview(session: DashboardSession) -> dict[str, Any]:
     panels = [section["panels"] for section in main_sections]
     compared_sections = [section[:NUM_DIFFERENCE_PANELS] for section in panels[:2]] if runs.are_trials else panels[:1]
     counts = runs.runs["point"].value_counts()
+    compared_cells = set(runs.runs["point"][runs.runs["run_id"].isin(snapshot.best_runs.runs["run_id"])])
     health_sections = build_health_sections(runs.logged)
     # The spikes of these metrics must stay visible.
     with_spikes = {panel["metric"] for section in health_sections for panel in section["panels"]}
@@ -55,7 +57,7 @@ def overview(session: DashboardSession) -> dict[str, Any]:
         "title": session.title,
         "of": describe_run_setup(runs),
         "caption": build_caption(runs, band=False, unfinished=False),
-        "version": snapshot.version,
+        "version": None if session.sent else snapshot.version,
         "running": snapshot.is_running,
         "has_claims": find_claims_file(None, [source.sweep for source in snapshot.sources]) != CLAIMS_FILE,
         "python": _format_open_study_call(session),
@@ -69,10 +71,12 @@ def overview(session: DashboardSession) -> dict[str, Any]:
                 "colour": style.colour,
                 "dash": style.dash,
                 "runs": int(counts[cell]),
+                "is_compared": cell in compared_cells,
             }
             for cell, style in assign_series_styles(runs.points).items()
             if cell in counts
         ],
+        "best": describe_best_values(snapshot.best_runs),
         "sections": main_sections,
         "compared": [panel for section in compared_sections for panel in section],
         "health": health_sections,

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
+from uuid import uuid4
 
 import pandas as pd
 
@@ -14,7 +15,7 @@ from minrl.analysis.claims.claims_file import find_claims_file, load_claims
 from minrl.analysis.claims.evaluate import evaluate_claims_with_advice
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.compare.brief import Brief, describe_result
-from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.comparisons import Comparisons, select_best_runs
 from minrl.analysis.compare.user_names import apply_user_choices
 from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.measures.endpoints import choose_runs_measure
@@ -44,12 +45,12 @@ IDLE_FACTOR = 10  # waits at least this many times longer than reading takes, to
 
 @dataclass(frozen=True, eq=False)
 class RunsSnapshot:
-    """The sweeps at one reading. `version` increases with each reading that found something new."""
+    """The sweeps at one reading. `version` differs from that of any other reading, also of another server."""
 
     sources: tuple[Runs, ...]
-    version: int
     accept_differences: bool = False  # without it, runs with other settings are shown, but get no test or verdict
     has_runner: bool = False  # whether a process works on one of the sweeps, perhaps before its first trial
+    version: str = field(default_factory=lambda: uuid4().hex, init=False)
     _verdicts: dict[str | None, list[ClaimVerdict]] = field(default_factory=dict, init=False)
 
     @cached_property
@@ -66,6 +67,11 @@ class RunsSnapshot:
     def displayed_runs(self) -> Runs:
         """The runs of the page. Imported ones have the mean of their benchmarks, and their base model."""
         return self.runs if self.runs.are_trials else self.comparisons.at_all_values().runs
+
+    @cached_property
+    def best_runs(self) -> Runs:
+        """Those of `displayed_runs` that are compared: along a learning rate, only each variant's best value."""
+        return select_best_runs(self.displayed_runs)
 
     @cached_property
     def baseline(self) -> str:
@@ -139,11 +145,9 @@ class DashboardSession:
         metrics: Sequence[str] = (),
     ) -> None:
         sources = (
-            given
-            if isinstance(given, ResolvedSources)
-            else ResolvedSources(tuple(given), runs_dir, arguments=tuple(given), names=tuple(given))
+            given if isinstance(given, ResolvedSources) else ResolvedSources(tuple(given), runs_dir, names=tuple(given))
         )
-        self.given, self.runs_dir, self.title = sources.arguments, runs_dir, sources.label
+        self.runs_dir, self.title = runs_dir, sources.label
         self._minrl_sources, self._imported_runs = sources.own, sources.others
         self._until = sources.until
         self.names, self.read_options = sources.names, sources.options
@@ -235,9 +239,8 @@ class DashboardSession:
             is_sweep_running(SharedFolder(self.runs_dir / name)) for name in self.live_sweep_names
         )
         if self._snapshot is None or (fingerprint, has_runner) != self._fingerprint:
-            version = 1 if self._snapshot is None else self._snapshot.version + 1
             selected = apply_user_choices(sources, self._against, self._metrics, self._accept_differences)
-            self._snapshot = RunsSnapshot(tuple(selected), version, self._accept_differences, has_runner)
+            self._snapshot = RunsSnapshot(tuple(selected), self._accept_differences, has_runner)
             self._fingerprint = fingerprint, has_runner
         elapsed = time.monotonic() - start_time
         self._next_refresh_time = time.monotonic() + max(MIN_REFRESH_S, IDLE_FACTOR * elapsed)

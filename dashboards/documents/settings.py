@@ -1,16 +1,14 @@
 """The settings in which variants differ, with the code and machines that were used."""
 
 from collections.abc import Iterable, Iterator
-from typing import Any, Final
-
-import yaml
+from typing import Any
 
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.records.environment import TrialEnvironment
+from minrl.records.masked_copies import mask_plan
 from minrl.records.plan import Plan
-
-# The keys of a sweep file that determine its trials.
-SWEEP_FILE_KEYS: Final = ("name", "scale", "overrides", "variants", "axes", "seeds")
+from minrl.sweeps.file.writing import format_sweep_content
+from minrl.sweeps.planning.restored_file import restore_sweep_content
 
 
 def settings(session: DashboardSession) -> dict[str, Any]:
@@ -40,7 +38,7 @@ def settings(session: DashboardSession) -> dict[str, Any]:
         ],
         "packages": list(list_package_versions(runs.environments)),
         "files": [
-            {"sweep": source.sweep, "content": _plan_to_sweep_yaml(source.plan)}
+            {"sweep": source.sweep, "content": _format_sweep_file(source.plan)}
             for source in snapshot.sources
             if source.plan and source.are_trials
         ],
@@ -61,6 +59,5 @@ def list_package_versions(environments: Iterable[TrialEnvironment]) -> Iterator[
         yield {"name": name, "versions": versions}
 
 
-def _plan_to_sweep_yaml(plan: Plan) -> str:
-    content = {key: plan[key] for key in SWEEP_FILE_KEYS if plan.get(key)}
-    return str(yaml.safe_dump(content, sort_keys=False, default_flow_style=None, width=100))
+def _format_sweep_file(plan: Plan) -> str:
+    return format_sweep_content(restore_sweep_content(mask_plan(plan)), plan.get("about", "")).lstrip()

@@ -1,10 +1,8 @@
 """The view Result: the description of the result that all views share, with a dot for each run."""
 
-import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict
 from functools import lru_cache
-from pathlib import Path
 from typing import Any
 
 from minrl.analysis.compare.notes import NoteKind
@@ -15,15 +13,11 @@ from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.publication.tables.benchmarks import compute_benchmark_scores, format_score_table
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import find_config_mismatch, list_varied_settings
-from minrl.analysis.runs.completeness import RunState, get_trial_states
-from minrl.analysis.statistics.means import MIN_UNITS
+from minrl.analysis.runs.completeness import RunState
 from minrl.core import keys
-from minrl.core.commands import format_cli_command
 from minrl.core.values import join_truncated, pluralize
 from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
 from minrl.records.plan import EMPTY_PLAN
-from minrl.sweeps.file.spec import list_built_in_sweeps
-from minrl.sweeps.progress.conclusion import suggest_add_seeds_command
 from minrl.sweeps.progress.logged_warnings import find_run_warnings
 from minrl.sweeps.progress.table import group_trials_by_warning
 
@@ -35,12 +29,11 @@ def summary(session: DashboardSession) -> dict[str, Any]:
     """Returns the fields of `Brief`, and what the page adds to them.
 
     rows: also have runs (text), failed (a count) and length (a heading, if the variant trains for other steps than the
-    baseline). Cells also have text. mind: warnings about trials, and the caveats. next: a command, or None.
+    baseline). Cells also have text. mind: warnings about trials, and the caveats.
     pictures: endpoint, title, is_main, unit, and rows with label, mark, side, mean, cell and dots. Accuracies are in
     percent. key, notes: explain them. sets: a table of held-out sets that have no picture, or None.
     """
-    snapshot = session.get_snapshot()
-    return {**_describe_snapshot(snapshot), "next": suggest_next_command(snapshot, session)}
+    return _describe_snapshot(session.get_snapshot())
 
 
 @lru_cache(maxsize=1)
@@ -152,45 +145,3 @@ def _list_warnings(snapshot: RunsSnapshot) -> Iterator[str]:
         first, second, differing = mismatch
         settings = join_truncated([f"{setting.key} ({setting.first} and {setting.second})" for setting in differing], 3)
         yield f"{first} and {second} differ in settings that no sweep file varies: {settings}."
-
-
-def suggest_next_command(snapshot: RunsSnapshot, session: DashboardSession) -> dict[str, str] | None:
-    """The `command` that follows, resumes or extends the sweep, and `what` it does.
-
-    None for several sweeps, without a sweep file, and at the end.
-    """
-    if (file := _find_sweep_file(snapshot, session)) is None:
-        return None
-    [source] = snapshot.sources
-    num_left = sum(state not in keys.ENDED for state in get_trial_states(source)["standing"])
-    arguments: str | None = None
-    if snapshot.is_running:
-        arguments, what = f"status {shlex.quote(source.sweep)} --watch", "shows the time left"
-    elif num_left:
-        arguments = f"sweep {shlex.quote(file)}"
-        what = f"trains the {'trial that is' if num_left == 1 else f'{num_left} trials that are'} left"
-    elif snapshot.result.against and not snapshot.result.is_tested:
-        arguments = suggest_add_seeds_command(source.runs["seed"].astype(int).tolist(), file)
-        what = f"adds seeds: {MIN_UNITS} or more for each variant give an interval"
-    if arguments is None:
-        return None
-    if session.sent:
-        return {"command": f"minrl {arguments}", "what": what}
-    return {"command": format_cli_command(arguments, session.runs_dir, session.tracking_uri), "what": what}
-
-
-def _find_sweep_file(snapshot: RunsSnapshot, session: DashboardSession) -> str | None:
-    """The page's only sweep, as an argument of `minrl sweep`. None if there is none."""
-    if (
-        len(session.given) != 1
-        or len(session.live_sweep_names) != 1
-        or len(snapshot.sources) != 1
-        or not snapshot.sources[0].are_trials
-    ):
-        return None
-    if "confirms" in (snapshot.sources[0].plan or EMPTY_PLAN):  # its file is that of the first sweep
-        return None
-    recorded_file = str((snapshot.sources[0].plan or EMPTY_PLAN).get("file", ""))
-    if recorded_file in list_built_in_sweeps():
-        return recorded_file
-    return next((name for name in (session.given[0], recorded_file) if name and Path(name).is_file()), None)

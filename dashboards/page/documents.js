@@ -3,10 +3,13 @@
 const inside = document.getElementById("documents");
 const embedded = inside ? JSON.parse(inside.textContent) : null;
 const kept = new Map(); // address -> promise, for the current version of the runs
-let version = 0;
+let version = null;
 
 /** Why a document is not available, as the server reports it. */
 export class Problem extends Error {}
+
+/** The server does not accept the browser's login. */
+export class LoggedOut extends Error {}
 
 /** Whether the page is an exported file, which never changes and sends no requests. */
 export const exported = embedded !== null;
@@ -53,6 +56,7 @@ export function again(name, asked = {}) {
 /** The path is relative, because the page of another sweep has its own documents. */
 async function fromServer(name, told) {
   const answer = await fetch(`documents/${name}?${new URLSearchParams(told)}`);
+  if (answer.status === 401) throw new LoggedOut("minrl dashboard has a new token");
   const found = await answer.json();
   if (!answer.ok) throw new Problem(found.problem);
   return found;

@@ -1,6 +1,6 @@
 /** Controls the page: the open view, and updates while runs continue. */
 
-import { Problem, again, exported, isNew } from "./documents.js";
+import { LoggedOut, Problem, again, exported, isNew } from "./documents.js";
 import { h, keepAsText, notShown, viewLink } from "./dom.js";
 import { onChange, state } from "./state.js";
 import { VIEWS, partsOf, viewOf } from "./views.js";
@@ -8,6 +8,8 @@ import { VIEWS, partsOf, viewOf } from "./views.js";
 const EVERY_MS = 1000; // while trials run and the page is visible
 const HISTORY_MS = 5000; // between two readings of all sweeps
 const PATIENCE_MS = 20000; // for an answer, before the server counts as gone
+const NO_ANSWER = "minrl dashboard does not answer. This page tries to reconnect.";
+const NEW_TOKEN = "minrl dashboard has a new token. Open the address that it has printed.";
 
 const main = document.getElementById("view");
 let usual = "runs"; // the view that opens first; the result as soon as a run has finished
@@ -66,17 +68,18 @@ async function fill({ place, update: updatePart }) {
 
 /** Requests the overview, and fills the head of the page. Returns null if there is none. */
 async function head() {
-  const late = setTimeout(() => setConnected(false), PATIENCE_MS); // a broken tunnel gives no error
+  const late = setTimeout(() => showOffline(NO_ANSWER), PATIENCE_MS); // a broken tunnel gives no error
   try {
     const overview = await again("overview");
     const metrics = overview.sections.flatMap(({ panels }) => panels.flatMap(({ metric, title }) => [metric, title]));
     keepAsText([overview.title, ...overview.points.flatMap(({ id, name }) => [id, name]), ...metrics, ...overview.others]);
     document.title = `${overview.title} · minrl`;
     for (const id of ["title", "of", "caption"]) document.getElementById(id).textContent = overview[id];
-    setConnected(true);
+    showOnline();
     return overview;
   } catch (error) {
-    setConnected(error instanceof Problem); // then nothing has been logged yet, which the board reports
+    if (error instanceof Problem) showOnline(); // nothing has been logged yet, which the board reports
+    else showOffline(error instanceof LoggedOut ? NEW_TOKEN : NO_ANSWER);
     return null;
   } finally {
     clearTimeout(late);
@@ -85,16 +88,25 @@ async function head() {
 
 const notice = document.getElementById("offline");
 
-function setConnected(isConnected) {
-  if (isConnected && !notice.hidden) isNew(-1); // a new server counts its versions from 1 again
-  if (isConnected) answered = new Date();
-  else notice.textContent = `minrl dashboard does not answer. This page shows the runs as they were at ${answered.toLocaleTimeString()}, and tries to reconnect.`;
-  notice.hidden = isConnected || exported;
+function showOnline() {
+  answered = new Date();
+  notice.hidden = true;
+}
+
+function showOffline(reason) {
+  notice.textContent = `${reason} These are the runs as they were at ${answered.toLocaleTimeString()}.`;
+  notice.hidden = exported;
+}
+
+/** What the page was built for. It changes if another sweep is served at this address, or a view gets its first data. */
+function identify(overview) {
+  return JSON.stringify([overview?.title, overview?.python, overview?.without]);
 }
 
 async function follow() {
   const overview = document.hidden ? null : await head();
   if (!document.hidden && notice.hidden) {
+    if (identify(overview) !== identify(first)) return location.reload();
     const hasNews = overview !== null && isNew(overview.version);
     const readsHistory = Date.now() - historyRead > HISTORY_MS;
     if (readsHistory) historyRead = Date.now();

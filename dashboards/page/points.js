@@ -26,8 +26,8 @@ export async function shownPoints() {
   return new Map(points.filter((point) => !hidden.has(point.id)).map((point) => [point.id, point]));
 }
 
-/** The legend of all charts. A click shows or hides a variant, and a double click shows only this one. */
-export async function legend() {
+/** The legend of all charts, with the variants that they draw. A click shows or hides one, and a double click shows only this one. */
+export async function legend(isDrawn = () => true) {
   const { points } = await get("overview");
   const hidden = new Set(list("without"));
   const hide = (ids) => set({ without: ids.join("|") });
@@ -38,7 +38,7 @@ export async function legend() {
     "fieldset",
     { class: "legend" },
     h("legend", {}, "Variants"),
-    points.map(({ id, ...told }) =>
+    points.filter(isDrawn).map(({ id, ...told }) =>
       h(
         "label",
         {

@@ -22,6 +22,11 @@ export function onChange(listener) {
   addEventListener("hashchange", listener);
 }
 
+/** The setting `name` if it is among `options`, or else `fallback`. An address may name what a sweep no longer has. */
+export function chosen(name, options, fallback) {
+  return options.includes(state()[name]) ? state()[name] : fallback;
+}
+
 /** The setting `name`, a list separated by "|", as an array. */
 export function list(name) {
   return (state()[name] ?? "").split("|").filter(Boolean);

@@ -14,8 +14,8 @@ from minrl.core.addresses import default_tracking_uri, format_store_error, parse
 from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.terminal import open_console
-from minrl.dashboards.mlflow_app import make_mlflow_app
-from minrl.dashboards.mlflow_start import START_PATH, add_start_page
+from minrl.dashboards.mlflow_app import make_mlflow_app, read_index_page
+from minrl.dashboards.mlflow_start import add_start_page
 from minrl.dashboards.serving import listen_on_free_port, serve_with_token
 from minrl.records.plan import EMPTY_PLAN, read_intact_plan, read_sweep_id
 from minrl.records.tracking.parent import update_moved_run_pages
@@ -45,7 +45,8 @@ def show_in_mlflow(source: str | None, runs_dir: Path, tracking_uri: str | None,
 
     with listen_on_free_port(port, DEFAULT_PORT) as listener:
         find_page = open_in_local_store(uri, source, runs_dir, console)
-        serve_with_token(add_start_page(make_mlflow_app(uri), find_page), listener, announce, START_PATH)
+        app = make_mlflow_app(uri)
+        serve_with_token(add_start_page(app, read_index_page(), find_page), listener, announce)
 
 
 def find_server_address(uri: str, source: str | None, runs_dir: Path, console: Console) -> str:

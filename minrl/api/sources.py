@@ -64,8 +64,7 @@ def resolve_sources(
     sweeps = tuple(name for _, name in names if name is not None)
     external = [source for source, name in names if name is None]
     flags = options.arguments()
-    arguments = (*sweeps, *map(redact_credentials, external), *flags, *baseline_files)
-    opened = ResolvedSources(sweeps, runs_dir, tracking_uri, warnings=tuple(classifier.warnings), arguments=arguments)
+    opened = ResolvedSources(sweeps, runs_dir, tracking_uri, warnings=tuple(classifier.warnings))
     opened = replace(opened, names=(*sweeps, *map(redact_credentials, external), *baseline_files), options=options)
     if external:
         name = derive_study_name(external, options)

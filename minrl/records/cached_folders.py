@@ -1,11 +1,12 @@
 """Folders that are made once: other processes wait for them, and corrupted ones are made again."""
 
+import os
 from collections.abc import Callable
 from pathlib import Path
 
 from minrl.core.errors import DamagedError
 from minrl.core.files import atomic_folder
-from minrl.core.locks import hold_file_lock
+from minrl.core.locks import hold_file_lock, is_locked
 from minrl.records.abandoned import move_aside
 from minrl.records.checksums import find_checksum_mismatches, write_checksums
 from minrl.records.temporary_files import remove_leftover_files
@@ -28,6 +29,12 @@ def ensure_cached_folder(folder: Path, description: str, fill: Callable[[Path], 
                     # Otherwise a machine that cannot see the lock was faster.
                     raise
     return folder
+
+
+def list_unfinished_folders(parent: Path) -> list[Path]:
+    """The folders in `parent` that a process on this machine is filling now."""
+    locks = (lock for lock in parent.glob("*.lock") if not lock.with_suffix("").exists())
+    return [lock.with_suffix("") for lock in locks if is_locked(lock, os.getpid())]
 
 
 def _verify_or_move_aside(folder: Path, description: str) -> bool:

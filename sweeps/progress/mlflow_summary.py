@@ -95,12 +95,17 @@ def _list_means(rows: Sequence[TrialRow], means: Brief) -> dict[str, float]:
     """The metrics of the sweep's run: the result, named evaluations, entropy and KL, by grid cell."""
     names = {column.endpoint: choose_sweep_measure(rows).name for column in means.columns[:1]}
     return {
-        f"{names.get(column.endpoint, column.heading)}/{keys.mlflow_safe_name(label)}": cell.value
+        f"{names.get(column.endpoint, column.heading)}/{_name_metric_of_cell(label)}": cell.value
         * (100 if column.mean_unit == "%" else 1)
         for column in (*means.columns[:1], *means.select_columns("evaluation", "training"))
         for label, cell in column.cells.items()
         if cell.value is not None
     }
+
+
+def _name_metric_of_cell(label: str) -> str:
+    """``grpo lr 0.0001`` for ``grpo, lr=0.0001``, because a metric's name can have no comma and no equals sign."""
+    return keys.mlflow_safe_name(label.replace(", ", " ").replace("=", " "))
 
 
 def build_mlflow_placeholder(sweep_dir: Path, plan: Plan) -> SweepRunSummary:

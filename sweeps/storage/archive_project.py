@@ -7,7 +7,7 @@ import shlex
 import sys
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path, PurePosixPath
-from typing import Any, Final
+from typing import Any
 
 import typer
 
@@ -19,16 +19,14 @@ from minrl.core.masking import MASK
 from minrl.core.outputs import write_new_folder
 from minrl.core.terminal import escape_unprintable, open_console
 from minrl.core.values import join_truncated
-from minrl.records.plan import EMPTY_PLAN, Plan, read_cell_settings
-from minrl.sweeps.file.search_keys import format_axes_and_search
+from minrl.records.plan import EMPTY_PLAN, Plan
 from minrl.sweeps.file.spec import SweepSpec, parse_spec
 from minrl.sweeps.file.writing import format_sweep_content
 from minrl.sweeps.planning.evaluations import read_planned_evaluations
 from minrl.sweeps.planning.plan_settings import read_planned_trainer
+from minrl.sweeps.planning.restored_file import restore_sweep_content
 from minrl.trainer.custom_code.permission import ALLOW_CODE_OPTION
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX, TOOLS_INPUT
-
-_FILE_KEYS: Final = ("name", "scale", "overrides", "variants", "display_names", "tuned", "seeds")
 
 
 def write_archive_project(source: str, out: Path | None, allowed: Collection[str] = ()) -> Path:
@@ -73,24 +71,7 @@ def _build_sweep_content(runs: Runs, source: str) -> dict[str, Any]:
     if not plan or not plan.get("variants"):
         raise ConfigError(f"{source} has no plan of a sweep, so it cannot be continued")
     read_planned_trainer(plan).require_settings(source, "a new sweep file", "continue it with its own file and --reuse")
-    content = {key: plan[key] for key in _FILE_KEYS if plan.get(key)} | format_axes_and_search(plan)
-    if evaluations := read_planned_evaluations(plan):
-        content["evaluations"] = {name: list(named.settings) for name, named in evaluations.items()}
-    if stop := _find_stop_rules(plan):
-        content["stop"] = stop
-    return content
-
-
-def _find_stop_rules(plan: Plan) -> dict[str, object]:
-    """The file's key `stop`. A plan has it only in the settings of its trials."""
-    rules = [
-        {
-            **cell["trainer"].get("stop_at", {}),
-            **{metric: f"< {bound}" for metric, bound in cell["trainer"].get("stop_below", {}).items()},
-        }
-        for cell in read_cell_settings(plan).values()
-    ]
-    return {metric: bound for metric, bound in next(iter(rules), {}).items() if all(metric in each for each in rules)}
+    return restore_sweep_content(plan)
 
 
 def _list_inputs(plan: Plan) -> list[str]:

@@ -87,6 +87,10 @@ class Trainer(ABC):
     def from_file(cls, content: Mapping[str, Any], folder: Path) -> Self:
         """The trainer of a file in `folder`, whose content fits the schema."""
 
+    def to_file(self) -> dict[str, Any]:
+        """The values of its `keys` from which `from_file` makes this trainer again."""
+        return {}
+
     @abstractmethod
     def build_cells(
         self, grid: SweepGrid, seeds: Sequence[int], missing: list[str] | None, runs_dir: Path | None

@@ -14,7 +14,7 @@ from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents.session import DashboardSession
-from minrl.dashboards.documents.summary import suggest_next_command, summary
+from minrl.dashboards.documents.summary import summary
 from minrl.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
 from minrl.records.plan import write_plan
 from minrl.records.reevaluation import write_final_metrics
@@ -191,12 +191,11 @@ def test_the_brief_does_not_repeat_the_waiting_trials() -> None:
 def test_trials_that_were_stopped_before_their_start_are_not_offered() -> None:
     submit(2)
     train_seeds(range(1))
-    session = open_dashboard()
-    assert suggest_next_command(session.get_snapshot(), session)["what"] == "trains the 2 trials that are left"
+    assert summary(open_dashboard())["next_step"].startswith("finish the planned runs")
     for variant in VARIANTS:
         request_stop(SWEEP / f"{variant}1", "not needed")
     snapshot = open_dashboard().get_snapshot()
-    assert "--add-seeds" in suggest_next_command(snapshot, session)["command"]
+    assert "with other seeds" in snapshot.result.next_step
     assert not snapshot.runs.missing
     assert open_study("s").status()["state"].tolist() == ["done", "done", "stopped", "stopped"]
 

@@ -15,7 +15,7 @@ from minrl.api.mlflow_ui import open_in_local_store
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.run_score import ACCURACY
-from minrl.dashboards.mlflow_start import choose_group_colours, render_start_page
+from minrl.dashboards.mlflow_start import choose_group_colours, render_view_script
 from minrl.records.plan import read_intact_plan
 from minrl.records.tracking.annotations import escape_markup
 from minrl.records.tracking.contents import build_result_metrics
@@ -81,9 +81,21 @@ def test_groups_have_different_colours_which_begin_with_those_of_the_figures(axi
     cells = [f"variant_{number}{value}" for number in range(12 // len(axis)) for value in axis]
     colours, styles = choose_group_colours(cells), assign_series_styles(cells)
     assert len(set(colours.values())) == 12
-    assert {style.colour.upper() for style in styles.values()} <= set(colours.values())
+    assert colours[cells[0]] == styles[cells[0]].colour
+
+
+def test_each_colour_is_visible_in_dark_mode() -> None:
+    """A contrast of 3 to MLflow's dark background, as WCAG asks of graphics."""
+
+    def compute_luminance(colour: str) -> float:
+        channels = [value / 255 for value in bytes.fromhex(colour[1:])]
+        linear = [value / 12.92 if value <= 0.04045 else ((value + 0.055) / 1.055) ** 2.4 for value in channels]
+        return 0.2126 * linear[0] + 0.7152 * linear[1] + 0.0722 * linear[2]
+
+    for colour in choose_group_colours([f"variant_{number}" for number in range(12)]).values():
+        assert (compute_luminance(colour) + 0.05) / (compute_luminance("#11171C") + 0.05) >= 3, colour
 
 
 def test_a_name_stays_text_on_the_start_page() -> None:
     state = {"searchFilter": "</script>", "orderByKey": ""}
-    assert render_start_page(SweepPage("", "1", cells=["</script>"], state=state)).count("</script>") == 1
+    assert render_view_script(SweepPage("", "1", cells=["</script>"], state=state)).count("</script>") == 1

@@ -10,16 +10,20 @@ import pandas as pd
 import pytest
 
 from minrl.analysis.runs import Runs
-from minrl.api.opening import BUILT_IN_ARCHIVE
+from minrl.api.opening import BUILT_IN_ARCHIVE, open_study
 from minrl.api.study import Study
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.dashboards.documents import DOCUMENTS, build_document
 from minrl.dashboards.documents.board import _build_board_from_runs, find_trial_alarms
 from minrl.dashboards.documents.session import DashboardSession
-from minrl.dashboards.documents.settings import list_package_versions
-from minrl.records.plan import write_plan
-from minrl.sweeps.file.spec import SweepSpec
+from minrl.dashboards.documents.settings import _format_sweep_file, list_package_versions
+from minrl.records.cached_folders import ensure_cached_folder
+from minrl.records.evaluation import NamedEvaluation
+from minrl.records.plan import read_plan, write_plan
+from minrl.sweeps.file.spec import SweepSpec, load_spec
+from minrl.sweeps.planning.evaluations import build_evaluations_entry
+from minrl.sweeps.planning.plan_settings import build_plan_settings
 from minrl.sweeps.planning.trials import build_plan, expand_to_trials
 from minrl.sweeps.progress.imported import build_archive_trial_rows
 from minrl.sweeps.running.locks import lock_sweep
@@ -133,17 +137,68 @@ def test_a_stand_in_for_the_baseline_is_named(tmp_path: Path, waits: bool) -> No
     assert any("The baseline grpo has no run yet" in line for line in mind) == waits
 
 
-def test_a_sweep_that_is_starting_is_not_offered_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    sweep = write_sweep(tmp_path, PAIR, seeds=1, states={("raft", 0): "planned"})
-    monkeypatch.chdir(tmp_path)
-    Path("mine.yaml").write_text("name: mine")
+@pytest.mark.parametrize("state", ["planned", "failed", "done"])
+def test_the_next_step_is_that_of_the_shared_description(tmp_path: Path, state: str) -> None:
+    write_sweep(tmp_path, PAIR, seeds=2, states={("raftpp", 0): state})
+    shown = build_document(DashboardSession(["mine"], tmp_path), "summary", {})
+    assert shown["next_step"] == open_study("mine", tmp_path).table().brief.next_step is not None
 
-    def suggest() -> str:
-        return str(build_document(DashboardSession(["mine.yaml"], tmp_path), "summary", {})["next"]["command"])
 
-    assert " sweep mine.yaml" in suggest()
+def test_the_board_explains_why_planned_trials_wait(tmp_path: Path) -> None:
+    sweep = write_sweep(tmp_path, PAIR, seeds=1, states={("raftpp", 0): "planned"})
+
+    def explain(_folder: Path | None = None) -> None:
+        reasons.append(build_document(DashboardSession(["mine"], tmp_path), "board", {})["sweeps"][0]["waiting"])
+
+    reasons = []
+    explain()
     with lock_sweep(sweep):
-        assert " status mine --watch" in suggest()
+        explain()
+        ensure_cached_folder(tmp_path / ".bases" / "toy", "the base model", explain)
+        explain()
+    assert [reason.split()[1] for reason in reasons] == ["process", "next", "base", "next"]
+
+
+def test_servers_do_not_share_versions(tmp_path: Path) -> None:
+    write_sweep(tmp_path, PAIR, seeds=1)
+    assert len({build_document(DashboardSession(["mine"], tmp_path), "overview", {})["version"] for _ in "ab"}) == 2
+
+
+BUILT_IN_FILE = """
+scale: tiny
+overrides: [trainer.steps=3]
+variants: {grpo: [algorithm=grpo], raft: [algorithm=raft]}
+axes: {rollout.n: [2, 4]}
+search: {optim.lr_scale: [1, 3]}
+search_beyond: 1
+stop: {rollout/entropy: < 0.01}
+evaluations: {cold: [evaluation.temperature=0.5]}
+"""
+COMMAND_FILE = """
+command: |
+  echo {seed} {loss} \\
+    {lr} {sizes}
+evaluate: echo {results}
+metrics: {jsonl: log.jsonl}
+time_limit: 2 h
+overrides: {sizes: [1, 2]}
+variants: {a: {loss: "1.10"}, b: {loss: mine}}
+search: {lr: [1e-6, 3e-6]}
+"""
+
+
+@pytest.mark.parametrize("text", [BUILT_IN_FILE, COMMAND_FILE])
+def test_the_shown_sweep_file_plans_the_same_trials(tmp_path: Path, text: str) -> None:
+    file = tmp_path / "mine.yaml"
+    file.write_text(f"name: mine\nseeds: [3]{text}")
+    spec = load_spec(file)
+    trials = expand_to_trials(spec)
+    evaluations = [NamedEvaluation(name, settings) for name, settings in spec.evaluations.items()]
+    plan = build_plan(spec, trials, "") | {"settings": build_plan_settings(trials)}
+    file.write_text(_format_sweep_file(plan | {"evaluations": build_evaluations_entry(evaluations)}))
+    restored = load_spec(file)
+    assert [trial.config for trial in expand_to_trials(restored)] == [trial.config for trial in trials]
+    assert (restored.evaluations, restored.search) == (spec.evaluations, spec.search)
 
 
 def test_settings_are_those_in_which_variants_differ(shown: DashboardSession) -> None:
@@ -272,3 +327,39 @@ def test_a_corrupted_file_is_named_relative_to_the_runs_folder(tmp_path: Path) -
     (sweep,) = build_document(DashboardSession(["small"], tmp_path), "board", {})["sweeps"]
     reason = sweep["rows"][0]["cells"][0]["reason"]
     assert reason.startswith(f"small/{trial.directory}/status.json is damaged")
+
+
+def test_a_final_value_stands_at_the_mean_cost_of_all_seeds(tmp_path: Path) -> None:
+    write_sweep(tmp_path, PAIR, seeds=3)
+    session, metric = DashboardSession(["mine"], tmp_path), "final/all/average_at_4"
+    by_step, by_tokens = (
+        line_of(build_document(session, "curves", {"metric": metric, "x": x}), "raft")
+        for x in ("step", "generated_tokens")
+    )
+    assert by_tokens == by_step | {"x": [4 * 1001]}
+    assert by_tokens["seeds"] == [3]
+
+
+def test_differences_have_a_curve_at_the_best_values_if_variants_share_none(tmp_path: Path) -> None:
+    own_values = {"grpo": (1, 2), "raftpp": (3, 4)}
+    sweep = write_sweep(
+        tmp_path, {name: PAIR[name] for name in own_values}, seeds=3, axes={"optim.lr_scale": [1, 2, 3, 4]}
+    )
+    plan = read_plan(sweep)
+    kept = [trial for trial in plan["trials"] if trial["axes"]["optim.lr_scale"] in own_values[trial["variant"]]]
+    write_plan(sweep, plan | {"trials": kept})
+    session = DashboardSession(["mine"], tmp_path)
+    overview = build_document(session, "overview", {})
+    [line] = build_document(session, "differences", {"metric": "val/all/average_at_2"})["lines"]
+    assert [point["id"] for point in overview["points"] if point["is_compared"]] == ["grpo, lr_scale=2", line["point"]]
+    assert overview["best"].endswith("2 for grpo, 3 for raftpp")
+    assert (line["mean"][-1], line["seeds"][-1]) == (pytest.approx(0.1 - 0.05, abs=0.02), 3)
+
+
+def test_a_caption_names_a_variants_own_learning_rate(tmp_path: Path) -> None:
+    captions = []
+    for rate in (1, 3):
+        write_sweep(tmp_path / str(rate), PAIR | {"raftpp": ["algorithm=raftpp", f"optim.lr_scale={rate}"]}, seeds=1)
+        captions.append(build_document(DashboardSession(["mine"], tmp_path / str(rate)), "overview", {})["caption"])
+    assert "lr_scale" not in captions[0]
+    assert "Variants differ in optim.lr_scale: 1 for grpo, raft; 3 for raftpp." in captions[1]

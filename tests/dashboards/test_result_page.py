@@ -18,7 +18,10 @@ from minrl.analysis.runs.read_options import ReadOptions
 from minrl.api.opening import BUILT_IN_ARCHIVE
 from minrl.api.sources import resolve_sources
 from minrl.dashboards.documents.session import DashboardSession
+from minrl.dashboards.server import make_dashboard_app
+from minrl.dashboards.token_guard import TokenGuard
 from tests.dashboards.browsing import look_at, opened, until
+from tests.dashboards.conftest import serve_app
 from tests.written_sweep import write_sweep
 
 if TYPE_CHECKING:
@@ -181,3 +184,24 @@ def test_copied_code_prints_the_numbers_of_its_chart(tmp_path, browser, serve, m
             assert done.returncode == 0, done.stderr
             assert "mean" in done.stdout.splitlines()[0].split()  # next to long names, pandas would hide the numbers
             assert json.loads(done.stdout.splitlines()[-1]) == pytest.approx(drawn, rel=1e-4)
+
+
+def test_an_open_page_follows_another_server_at_its_address(tmp_path: Path, browser: Browser) -> None:
+    """As in a tab in the background, the page never sees that the first server is gone."""
+    apps, tokens = [], ["a1" * 24]
+    for variants in (("grpo", "raft", "rloo"), ("grpo", "dapo")):
+        write_sweep(tmp_path / variants[1], {name: [f"algorithm={name}"] for name in variants})
+        apps.append(make_dashboard_app(DashboardSession(["mine"], tmp_path / variants[1])))
+
+    async def route(scope, receive, send) -> None:
+        await TokenGuard(apps[0], tokens[0])(scope, receive, send)
+
+    with serve_app(route) as address, opened(browser) as page:
+        assert look_at(page, f"{address}?token={tokens[0]}", "differences&against=raft") is None
+        apps.pop(0)
+        page.get_by_text("dapo is better than grpo").wait_for()  # the selected baseline is gone, too
+        assert not page.locator(".problem").count()
+        page.get_by_role("link", name="Result", exact=True).click()
+        assert page.locator(".finding").inner_text().startswith("dapo is better")
+        tokens[0] = "b2" * 24
+        page.get_by_text("minrl dashboard has a new token.").wait_for()

@@ -86,6 +86,10 @@ def test_a_browser_keeps_the_login_for_a_bookmark_and_a_restart(browser: Browser
     with serve_app(TokenGuard(_private_app, TOKEN)) as address:
         page.goto(f"{address}sweeps/a/#view")
         assert "needs a token" in page.inner_text("body")
+        assert not page.get_by_role("alert").count()
+        page.get_by_label("Token").fill("wrong")
+        page.get_by_role("button").click()
+        page.get_by_text("This token is not valid").wait_for()
         page.get_by_label("Token").fill(TOKEN)
         page.get_by_role("button").click()
         page.wait_for_selector("text=private")

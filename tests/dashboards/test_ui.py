@@ -91,14 +91,14 @@ def test_only_a_client_with_the_token_reads_the_store_until_the_terminal_closes(
     assert [path.name for path in tmp_path.iterdir()] == [runs.name]
 
 
-def _record(path: Path, variant: str, seed: int) -> TrialRecord:
+def _record(path: Path, variant: str, seed: int, steps: int = 4) -> TrialRecord:
     """A trial that has ended, of which a KL over trained samples would be first by name."""
-    config = compose([f"algorithm={variant}", f"seed={seed}"])
+    config = compose([f"algorithm={variant}", f"seed={seed}", f"trainer.steps={steps}"])
     record = TrialRecord(path / f"{variant}-{seed}")
     record.create(config, TrialIdentity("pair", variant, seed, compute_trial_id(config)), {"code_hash": "c0de"})
-    for step in range(5):
+    for step in range(steps + 1):
         record.append_metrics(step, dict.fromkeys((keys.ACTOR_KL_LOSS, *FIRST_ROW), step / 4 + seed))
-    record.write_status(TrialStatus(LifecycleState.done, 4, 4, 1000.0, 2000.0, 1, "host"))
+    record.write_status(TrialStatus(LifecycleState.done, steps, steps, 1000.0, 2000.0, 1, "host"))
     return record
 
 
@@ -193,3 +193,29 @@ def test_trials_of_minrl_train_are_shown_if_there_is_no_sweep(tmp_path: Path) ->
     assert find_default_sweep(tmp_path) == "single"
     write_plan(tmp_path / "later", {"trials": []})
     assert find_default_sweep(tmp_path) == "later"
+
+
+@pytest.mark.long
+@pytest.mark.thorough
+def test_many_variants_are_readable_and_a_reload_brings_a_new_evaluation(
+    store_uri: str, tmp_path: Path, browser: Browser
+) -> None:
+    variants = ["grpo", "raft", "reinforce", "rloo", "dapo"]
+    records = [_record(tmp_path / "pair", name, 0, steps=12 if name == "dapo" else 4) for name in variants]
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), "pair", records)
+    write_plan(tmp_path / "pair", {"name": "pair", "trials": []})
+    with _served(tmp_path, signal.SIGINT) as address:
+        page = browser.new_page(viewport={"width": 1440, "height": 1200}, color_scheme="dark")
+        page.set_default_timeout(300_000)
+        page.goto(address)
+        page.wait_for_selector("text=by variant, up to step 4")
+        until(page, "document.querySelectorAll('.minrl-name').length >= 5 && !!document.querySelector('.js-line')")
+        assert sorted(page.locator(".minrl-name").all_text_contents()[:5]) == sorted(variants)
+        assert page.locator(".js-plotly-plot:has(.js-line)").first.evaluate("it => it.layout.xaxis.range") == [0, 4]
+        assert page.locator(".js-fill").first.evaluate("it => getComputedStyle(it).display") == "none"
+        client = MlflowClient(store_uri)
+        client.log_metric(client.search_runs(["1"])[0].info.run_id, "held-out accuracy/svamp", 25)
+        page.evaluate("location.hash = location.hash.replace('CHART', 'TABLE')")
+        page.reload()
+        page.get_by_role("columnheader").filter(has_text="held-out accuracy/svamp").wait_for()
+        page.close()

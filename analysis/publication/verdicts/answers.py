@@ -24,7 +24,7 @@ from minrl.analysis.claims.verdicts import (
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference
 from minrl.analysis.compare.request import Direction, HypothesisKind
-from minrl.analysis.compare.run_usage import merge_endpoint_notes, summarize_issues_by_variant
+from minrl.analysis.compare.run_usage import join_with_conjunction, merge_endpoint_notes, summarize_issues_by_variant
 from minrl.analysis.compare.selection import describe_absent_variants
 from minrl.analysis.figures.html_templates import render_template
 from minrl.analysis.measures.end_scores import FINAL_EVAL_ENDPOINTS
@@ -219,20 +219,24 @@ def _describe_headline_difference(
     difference = comparisons.try_compare(of, against, endpoint, request.at)
     if not difference.n:
         return []
-    return [f"the claim is about training accuracy. In the main result, {_describe_difference(difference)}"]
+    return [f"the claim is about training accuracy. The main result is {_describe_difference(difference)}"]
+
+
+def _describe_side(side: Sequence[str]) -> str:
+    return side[0] if len(side) == 1 else f"the mean of {join_with_conjunction(side)}"
 
 
 def _describe_difference(difference: PairedDifference) -> str:
     if not difference.n:
         return f"not tested ({difference.untested})"
-    of, against = (side[0] if len(side) == 1 else f"mean({', '.join(side)})" for side in difference.sides)
+    of, against = map(_describe_side, difference.sides)
     half_width = difference.half_width if difference.is_tested else 0.0
     size = format_in_unit(difference.effect, difference.unit, "+", half_width)
     if difference.is_tested:
         size += f" {PLUS_MINUS} {format_in_unit(half_width, difference.unit)}"
     unit = "points of" if difference.unit == SHARE else "in"
     limit = "no verdict" if difference.is_tested else difference.untested or "too few runs for an interval"
-    return f"{of} \N{MINUS SIGN} {against} is {size} {unit} {difference.endpoint} ({limit})"
+    return f"{size} {unit} {difference.endpoint}, for {of} compared with {against} ({limit})"
 
 
 def _list_missing_variant_lines(matches: MethodMatches, methods: Sequence[str], runs: Runs) -> list[str]:
@@ -355,10 +359,16 @@ def _bounds_implied_by_status(finding: ClaimFinding, status: ClaimStatus) -> tup
     return -margin, margin
 
 
+def _describe_effect(finding: ClaimFinding) -> str:
+    request = finding.request
+    sides = f"for {_describe_side(request.of)} compared with {_describe_side(request.against)}"
+    return f"{brief.format_finding_effect(finding)} points of {request.endpoint_words}, {sides}"
+
+
 def _describe_evidence(test: AblationTest) -> str:
     finding, request = test.finding, test.finding.request
     if finding.withheld is not None:
-        size = f"{request.pair} is {brief.format_finding_effect(finding.withheld)} points of {request.endpoint_words}"
+        size = _describe_effect(finding.withheld)
         if finding.withheld.share is not None:
             size = f"in {request.endpoint_words}, {describe_share(finding.withheld)}"
         return f"{size}. No verdict, because {finding.pairs.missing}"
@@ -366,8 +376,7 @@ def _describe_evidence(test: AblationTest) -> str:
         return f"not tested ({finding.pairs.missing})"
     if finding.share is not None:
         return f"in {request.endpoint_words}, {describe_share(finding)}"
-    subject = f"the {request.name}" if request.name else request.pair
-    text = f"{subject} is {brief.format_finding_effect(finding)} points of {request.endpoint_words}"
+    text = _describe_effect(finding)
     low, high = finding.interval
     outcome = _decide_outcome(test)
     if math.isnan(low):

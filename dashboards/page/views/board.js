@@ -21,7 +21,7 @@ export function show(place) {
   };
 }
 
-function sweep({ name, measure, submitted, seeds, rows }) {
+function sweep({ name, measure, submitted, waiting, seeds, rows }) {
   const cells = rows.flatMap((row) => row.cells.map((cell, at) => ({ ...cell, who: `${row.point}, seed ${seeds[at]}` })).filter((cell) => cell.standing));
   const counts = Object.entries(Object.groupBy(cells, (cell) => cell.standing)).map(([standing, found]) => `${found.length} ${standing}`);
   const left = Math.max(0, ...cells.map((cell) => cell.seconds_left ?? 0));
@@ -31,7 +31,7 @@ function sweep({ name, measure, submitted, seeds, rows }) {
     "section",
     {},
     h("h3", {}, name, " ", h("small", {}, submitted)),
-    h("p", {}, counts.join(", "), left ? `; running trials need up to ${duration(left)} more` : ""),
+    h("p", {}, counts.join(", "), left ? `; running trials need up to ${duration(left)} more` : "", waiting ? `. ${waiting}` : ""),
     h("p", { class: "faint" }, `Numbers are each trial's held-out ${measure}. In brackets: the newest point of its held-out curve, or else of its training ${measure}.`),
     concern.length ? h("div", { class: "concern" }, h("h4", {}, "Look at"), h("ul", {}, concern)) : null,
     (seeds.length + 1) * COLUMN <= document.getElementById("view").clientWidth

@@ -6,10 +6,12 @@ import { breakable, chance, choice, h, notShown, prose, table } from "../dom.js"
 import { panels } from "../panels.js";
 import { legend, shownPoints } from "../points.js";
 import { refill } from "../refill.js";
-import { set, state } from "../state.js";
+import { chosen, set } from "../state.js";
 
 export const title = "Differences";
 export const question = "Is a variant better than the baseline, and since when?";
+
+const variantsOf = (overview) => [...new Set(overview.points.map((point) => point.variant))];
 
 export function show(place) {
   const charts = h("div", {});
@@ -32,16 +34,19 @@ function differences(place) {
   return async function update() {
     const [told, points] = await Promise.all([get("overview"), shownPoints()]);
     if (!told.compared.length) return; // final scores have no curves
-    const variants = [...new Set(told.points.map((point) => point.variant))];
-    against = state().against ?? told.against;
-    const baseline = told.points.filter((point) => point.variant === against); // several if the sweep has axes
+    const variants = variantsOf(told);
+    against = chosen("against", variants, told.against);
+    const compared = told.points.filter((point) => point.is_compared);
+    const baseline = compared.filter((point) => point.variant === against); // several if the sweep has axes
     const run = baseline.length > 1 ? `${against} run with the same axis values,` : `${baseline[0]?.name ?? against} run of the same`;
     const { metric } = told.compared[0];
     const references = variants.filter((each) => [told.smoothing[metric], ""].some((window) => offers("differences", { metric, against: each, window })));
     const pick = choice("minus", references.map((each) => [each, each]), against, (value) => set({ against: value }));
-    refill(controls, await legend(), pick);
+    refill(controls, await legend((point) => point.is_compared), pick);
     const provisional = told.running ? " Provisional: runs are in progress." : "";
-    said.textContent = told.single ? `Each variant minus ${against}.` : `Each run minus the ${run} seed and base model, or minus the mean if there are too few pairs. ${reading(told, [...points.values()].filter((point) => point.variant !== against).length)}${provisional}`;
+    const best = told.best ? `${told.best}. The curves include the luck in this choice. ` : "";
+    const curves = compared.filter((point) => point.variant !== against && points.has(point.id)).length;
+    said.textContent = best + (told.single ? `Each variant minus ${against}.` : `Each run minus the ${run} seed and base model, or minus the mean if there are too few pairs. ${reading(told, curves)}${provisional}`);
     await draw([{ panels: told.compared, large: true }]);
   };
 }
@@ -55,14 +60,14 @@ function reading(told, curves) {
 /** Compares one variant with the baseline in numbers, for details on a curve. */
 async function beside(place) {
   const told = await get("overview");
-  const { against = told.against } = state();
-  const others = [...new Set(told.points.map((point) => point.variant))].filter((variant) => variant !== against);
+  const against = chosen("against", variantsOf(told), told.against);
+  const others = variantsOf(told).filter((variant) => variant !== against);
   if (!others.length) return refill(place);
-  const of = others.includes(state().of) ? state().of : others[0];
+  const of = chosen("of", others, others[0]);
   const pick = choice("In numbers:", others.map((each) => [each, each]), of, (value) => set({ of: value }));
   const asked = { of, against: against === told.against ? undefined : against };
   const budgets = told.x.filter(({ id }) => id === "step" || offers("contrast", { ...asked, budget: id }));
-  const { budget } = state();
+  const budget = chosen("budget", budgets.map(({ id }) => id));
   const equal = choice("at equal", budgets.map(({ id, label }) => [id, id === "step" ? "steps" : label]), budget ?? "step", (value) => set({ budget: value === "step" ? "" : value }));
   const rest = [` minus ${against} `, budgets.length > 1 ? equal : ""];
   try {

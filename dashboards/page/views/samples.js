@@ -81,7 +81,7 @@ export function show(place) {
       .filter((each) => each.groups.length && (filters[filter] ?? filters.all)[1](each.groups) && texts(each).some((text) => holds(text, search)))
       .sort((one, other) => rank(one.groups, result) - rank(other.groups, result));
     token.hidden = !told.problems.some((each) => any((one) => one.pieces.length)(each.groups));
-    counted.textContent = [told.missing, howMany(found.length, told, search)].filter(Boolean).join(" ");
+    counted.textContent = [told.missing, howMany(found.length, told, search), withoutResponses(told, points)].filter(Boolean).join(" ");
     const telling = () => found.find((each) => filters.apart[1](each.groups)) ?? found.find((each) => filters.mixed[1](each.groups));
     const chosen = found.find((each) => each.id === problem) ?? telling() ?? found[0];
     refill(problems, ...found.map((each) => entry(each, each === chosen, points, told)));
@@ -128,6 +128,13 @@ function howMany(listed, { problems, heldout, source }, search) {
   if (isBenchmark({ source })) return `${shown}. Each evaluation saves a few responses to its first problems.`;
   if (source) return `${shown}. Trials save a few problems of each step. A token's colour is its weight in the update: blue makes it more likely, and orange less. Each variant has its own scale.`;
   return heldout > recorded ? `${shown}. Responses to ${recorded} of the ${heldout} held-out problems were recorded.` : `${shown}.`;
+}
+
+/** Names the shown variants that have no responses here, which would otherwise just be absent. */
+function withoutResponses({ problems, step, seed, source }, points) {
+  const present = new Set(problems.flatMap((problem) => problem.groups.map((group) => group.point)));
+  const absent = [...points.values()].filter((point) => !present.has(point.id)).map((point) => point.name);
+  return absent.length ? `No responses are recorded ${isBenchmark({ source }) ? "" : `at step ${step} `}with seed ${seed} for: ${absent.join("; ")}.` : "";
 }
 
 async function options(told) {

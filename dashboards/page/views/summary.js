@@ -1,7 +1,7 @@
 /** Lays out the result: planned claims, the answer, a dot for each run, the other measures, and learning curves. */
 
 import { get } from "../documents.js";
-import { command, h, notShown, prose, table, viewLink } from "../dom.js";
+import { h, notShown, prose, table, viewLink } from "../dom.js";
 import { measures } from "../measures.js";
 import { learningCurves } from "../panels.js";
 import { picture } from "../picture.js";
@@ -63,7 +63,6 @@ function shared(rows, column) {
 /** A table that the terminal has aligned. */
 const lines = (all) => (all.length ? h("pre", { class: "wide lines", tabIndex: 0 }, all.join("\n")) : "");
 
-function nextStep({ next, next_step: step }) {
-  if (next) return [h("h3", {}, "Next step"), h("p", { class: "next" }, `This command ${next.what}:`), command(next.command)];
+function nextStep({ next_step: step }) {
   return step ? [h("h3", {}, "Next step"), h("p", { class: "next" }, prose(step))] : [];
 }

@@ -22,10 +22,9 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.extras.claims.deciding import list_compared_variants
 from minrl.records.plan import EMPTY_PLAN, read_plan
-from minrl.sweeps.file.search_keys import format_axes_and_search
 from minrl.sweeps.file.spec import MAX_LABEL_LENGTH, SweepSpec, parse_spec
 from minrl.sweeps.planning.choices import ClaimConfirmation
-from minrl.sweeps.planning.evaluations import read_planned_evaluations
+from minrl.sweeps.planning.restored_file import restore_sweep_content
 from minrl.sweeps.planning.trials import list_all_seeds
 from minrl.sweeps.running.submission import Submission
 
@@ -66,15 +65,10 @@ def read_spec_from_archive(archive: str, runs_dir: Path) -> SweepSpec:
     Raises `ConfigError` for runs of another trainer, and if the archive has several sweeps.
     """
     runs = open_source(archive, runs_dir, metric_keys=(keys.REWARD_ACCURACY,))
-    required_keys = ("scale", "overrides", "variants", "seeds")
-    if not runs.has_standard_settings or runs.plan is None or not runs.plan.keys() >= {*required_keys, "axes"}:
+    required_keys = ("scale", "overrides", "variants", "seeds", "axes")
+    if not runs.has_standard_settings or runs.plan is None or not runs.plan.keys() >= set(required_keys):
         raise ConfigError(f"{archive} does not record how to train its runs: give the sweep file")
-    content = {key: runs.plan.get(key) for key in (*required_keys, "tuned") if runs.plan.get(key)}
-    content |= format_axes_and_search(runs.plan)
-    content[keys.EVALUATIONS] = {
-        name: list(named.settings) for name, named in read_planned_evaluations(runs.plan).items()
-    }
-    return parse_spec({"name": strip_confirmation_suffix(runs.sweep), **content}, archive)
+    return parse_spec(restore_sweep_content(runs.plan) | {"name": strip_confirmation_suffix(runs.sweep)}, archive)
 
 
 def _list_used_seeds(submission: Submission) -> set[int]:

@@ -13,12 +13,13 @@ import json
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from statistics import median_high
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 from minrl.core import keys
 from minrl.core.run_score import CURVE, Measure, choose_measure
-from minrl.core.values import format_axis_values
+from minrl.core.values import format_axis_values, join_truncated
 from minrl.records.plan import Plan
 from minrl.records.tracking.store import (
     check_store_reachable,
@@ -38,6 +39,7 @@ LEGEND_LINES = 2  # below each chart
 MAX_COLUMNS = 12  # of settings; a table cannot show more
 MAX_STATE_LENGTH = 4600  # characters; older MLflow servers allow 5000 in the tag, which also has a name and dates
 MAX_NAME_WIDTH, _LETTER_WIDTH = 600, 8  # pixels in the table
+MAX_BAR_CHART_HEIGHT, _BAR_MARGINS, _BAR_PITCH = 900, 180, 24  # pixels; thinner bars get tiny numbers
 _BARS, _MAIN, _HELD_OUT = "bars", "by-variant", "held-out"  # ids of the first sections
 _IGNORED_PARAMS = ("seed", keys.PARAM_BASE_WEIGHTS, keys.PARAM_CONTENTS)  # follow from the seed, or are hashes
 
@@ -186,17 +188,23 @@ def _lay_out_charts(trials: Sequence[Run], cells: Sequence[str], measure: Measur
     Their legends have room for two variants. With more, a wide bar chart comes first, whose legend has only names.
     """
     main = (measure.training_key, keys.ROLLOUT_ENTROPY, _choose_kl_metric(trials))
+    last_step, longer = _find_usual_length(trials)
+    limit = f", up to step {last_step}" if longer else ""
+    shown = {"range": {"xMin": 0, "xMax": last_step}} if longer else {}
     sections = [
-        _build_section(_MAIN, "by variant", columns=3) | {"cardHeight": 300},
-        _build_section(_HELD_OUT, f"{measure.name} during training"),  # its title is too long for a third of a row
+        _build_section(_MAIN, f"by variant{limit}", columns=3) | {"cardHeight": 300},
+        _build_section(_HELD_OUT, f"{measure.name} during training{limit}"),  # too long for a third of a row
     ]
-    charts = [_build_line_chart(key, _MAIN) | {"displayPoints": False} for key in main]
-    charts += [_build_line_chart(key, _HELD_OUT) for key in _held_out_metrics(trials, measure)]
+    charts = [_build_line_chart(key, _MAIN) | {"displayPoints": False} | shown for key in main]
+    charts += [_build_line_chart(key, _HELD_OUT) | shown for key in _held_out_metrics(trials, measure)]
     if len(cells) > LEGEND_LINES:
         is_complete = _list_cells_with(trials, measure.name) >= _list_cells_with(trials, measure.training_key)
         key = measure.name if trials and is_complete else measure.training_key
         title = f"mean {measure.name}" if key == measure.name else f"{measure.training_name} at the newest step"
-        sections.insert(0, _build_section(_BARS, title, columns=1) | {"cardHeight": _fit_bar_chart(len(cells))})
+        if longer:
+            title += f"; more than {last_step} steps: {join_truncated(longer, 2, '; ')}"
+        height = min(_BAR_MARGINS + _BAR_PITCH * len(cells), MAX_BAR_CHART_HEIGHT)
+        sections.insert(0, _build_section(_BARS, title, columns=1) | {"cardHeight": height})
         charts.insert(0, _build_chart("BAR", key, _BARS))
     # MLflow would create the other sections with three columns.
     names = sorted({key.rpartition("/")[0] for run in trials for key in run.data.metrics} - {""})
@@ -205,9 +213,12 @@ def _lay_out_charts(trials: Sequence[Run], cells: Sequence[str], measure: Measur
     return {"isAccordionReordered": True, "compareRunSections": sections, "compareRunCharts": charts}
 
 
-def _fit_bar_chart(num_bars: int) -> int:
-    """Its height in pixels. Up to six bars are thick enough for their numbers; more would push the curves away."""
-    return min(180 + max(24 * min(num_bars, 6), 12 * num_bars), 450)
+def _find_usual_length(trials: Sequence[Run]) -> tuple[int, list[str]]:
+    """The planned steps of most trials, and the grid cells with more, whose curves would squeeze the others."""
+    planned = [(run.data.tags.get(keys.TAG_POINT, ""), run.data.params.get("trainer.steps", "")) for run in trials]
+    steps = [(cell, int(text)) for cell, text in planned if text.isdecimal() and int(text) > 0]
+    usual = median_high([count for _, count in steps] or [0])
+    return usual, sorted({cell for cell, count in steps if count > usual})
 
 
 def _list_cells_with(trials: Sequence[Run], metric: str) -> set[str | None]:

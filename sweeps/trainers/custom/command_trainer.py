@@ -27,7 +27,12 @@ from minrl.sweeps.trainers.custom.commands import (
     format_training_command,
 )
 from minrl.sweeps.trainers.custom.consent import ALLOW_COMMAND, confirm_command, require_command_consent
-from minrl.sweeps.trainers.custom.file_keys import COMMAND_KEYS, check_command_values, parse_program_config
+from minrl.sweeps.trainers.custom.file_keys import (
+    COMMAND_KEYS,
+    check_command_values,
+    format_program_config,
+    parse_program_config,
+)
 from minrl.sweeps.trainers.custom.inputs import CommandInputs, CustomInputs
 from minrl.sweeps.trainers.interface import Attempt, Progress
 from minrl.trainer.evaluation.planned import PlannedEvaluation
@@ -59,6 +64,9 @@ class CommandTrainer(CustomTrainer):
     @classmethod
     def from_file(cls, content: Mapping[str, Any], folder: Path) -> Self:
         return cls(parse_program_config(content, folder))
+
+    def to_file(self) -> dict[str, Any]:
+        return format_program_config(self.program)
 
     def check_trial(self, config: TrialConfig, variant: str, runs_dir: Path) -> None:
         check_command_values(config.program)

@@ -65,6 +65,19 @@ def parse_program_config(content: Mapping[str, Any], folder: Path) -> ProgramCon
     )
 
 
+def format_program_config(program: ProgramConfig) -> dict[str, Any]:
+    """The values of `COMMAND_KEYS` that `parse_program_config` has read. Keys without a value are None."""
+    kind, _, path = (program.metrics or "").partition(":")
+    limits = {"time_limit": program.time_limit, "silence": program.silence}
+    return {
+        "command": program.command,
+        "resume": program.resume,
+        "metrics": {kind: path} if path else kind or None,
+        "evaluate": program.evaluate,
+        **{key: None if seconds is None else f"{seconds:.15g} s" for key, seconds in limits.items()},
+    }
+
+
 def check_command_values(program: ProgramConfig) -> None:
     """Raises `ConfigError` for settings that no command uses, or that have no value."""
     settings = program.values

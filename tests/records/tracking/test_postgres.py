@@ -16,16 +16,23 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from mlflow import MlflowClient
 
+from minrl.api.opening import open_study
+from minrl.core import keys
 from minrl.records.directory import LifecycleState, TrialRecord
 from minrl.records.tracking.mirror import MlflowMirror
 from minrl.records.tracking.missing import find_unsynced_data
 from minrl.records.tracking.parent import ensure_sweep_run, finish_sweep_run
 from minrl.records.tracking.store import MlflowTarget, prepare_mlflow_store
+from minrl.records.tracking.view import prepare_sweep_page
 from minrl.sweeps.storage.objects.bucket import Bucket, SyncedFolder
 from tests.conftest import ROOT
+from tests.in_process import run_minrl
 from tests.ports import free_port
+from tests.sweeps.conftest import command_environment
 from tests.sweeps.object_store import BUCKET, object_store
+from tests.written_sweep import write_sweep
 
 if TYPE_CHECKING:
     from tests.records.tracking.conftest import EndedTrial, Seen, Server
@@ -158,3 +165,29 @@ def together(records: list[TrialRecord], *kept: str) -> float:
         said = [writer.communicate() for writer in writers]
     assert "MLflow lacks" not in "".join(errors for _, errors in said)
     return max(float(took) for took, _ in said)
+
+
+def test_a_colleague_reads_a_sweep_from_a_teams_server_alone(
+    postgres: str, mlflow_server: Server, seen: Seen, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A sweep with an axis and a benchmark. Only the server has the keys of the bucket."""
+    variants = {name: [f"algorithm={name}"] for name in ("grpo", "raft")}
+    axes, evaluations = {"optim.lr_scale": [1, 3]}, {"cold": ["evaluation.temperature=0.5"]}
+    write_sweep(tmp_path / "runs", variants, seeds=3, axes=axes, evaluations=evaluations)
+    expected = open_study("mine", tmp_path / "runs").table().brief
+    monkeypatch.chdir(tmp_path)
+    with object_store() as store:
+        access = store.surroundings | {"MLFLOW_S3_ENDPOINT_URL": store.surroundings["AWS_ENDPOINT_URL"]}
+        with mlflow_server(postgres, f"{BUCKET}/mlflow", **access) as uri:
+            done = run_minrl(["sync", "mine", "--tracking-uri", uri], tmp_path, command_environment(tmp_path))
+            assert done.returncode == 0, done.stdout + done.stderr
+            assert repr(open_study("mine", tmp_path / "colleague", uri).table().brief) == repr(expected)
+            [sweep] = seen.live(uri, "sweep")
+            assert sweep.data.tags[keys.TAG_VERDICT] == expected.answer
+            assert sweep.data.metrics["held-out accuracy/raft lr_scale 3"] == pytest.approx(40, abs=2)
+            page = prepare_sweep_page(uri, "mine")
+            assert len(page.trials) == 12
+            assert "metrics.`held-out accuracy/cold`" in page.state["selectedColumns"]
+            report = MlflowClient(uri).download_artifacts(sweep.info.run_id, "report.html", str(tmp_path))
+            assert 'id="documents"' in Path(report).read_text()
+        assert any(name.endswith(f"{sweep.info.run_id}/artifacts/report.html") for name in store.names())
