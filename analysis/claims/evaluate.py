@@ -32,8 +32,8 @@ from minrl.analysis.measures.budget import is_budget_logged
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, drafts
 from minrl.analysis.runs.comparability import list_varied_settings
+from minrl.analysis.runs.earlier_ends import select_compared_ends
 from minrl.analysis.runs.evaluations import list_evaluation_names, select_evaluation
-from minrl.analysis.runs.in_progress import select_finished_results
 from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.setups import list_run_setups
 from minrl.analysis.runs.slices import find_averaged_axes
@@ -134,7 +134,7 @@ def evaluate_claims(
     A claim is not tested if its variants differ in a setting that it does not allow. Raises `ConfigError` if the runs
     of one variant differ in their settings. With `accept`, both are only warnings.
     """
-    pooled = pool_sweeps([select_finished_results(source) for source in sources], accept)
+    pooled = pool_sweeps(select_compared_ends(sources), accept)
     catalogue, confirms = _select_claims(catalogue or load_claims(), sources, pooled, confirm)
     family_sizes = {question: len(claims) for question, claims in catalogue.by_question.items()}
     if only is not None:

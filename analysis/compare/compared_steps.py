@@ -12,7 +12,8 @@ from minrl.analysis.measures.budget import END_OF_BUDGET, MAX_EVALUATION_GAP, Eq
 from minrl.analysis.measures.pair_endpoints import PairEndpoint
 from minrl.analysis.measures.shared_steps import RunMeasurement
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.runs import UNTRAINED_SUFFIX
+from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
+from minrl.records.plan import EMPTY_PLAN
 
 
 def find_cutoff_step(compared: ComparedSides, trained: Sequence[RunUsage]) -> int | None:
@@ -36,7 +37,7 @@ def note_step_differences(
         return (ComparisonNote(NoteKind.steps, compared.selection.variants, text, label),)
 
     if until is not None and until == compared.histories.runs.until:
-        return make_note(f"compared up to step {until}", "the trials had ended there before they trained on")
+        return make_note(f"compared up to step {until}", _explain_earlier_end(compared.histories.runs, until))
     if until is not None:
         return make_note(f"compared up to step {until}", "the last step at which all complete runs can be compared")
     lengths = {
@@ -53,6 +54,14 @@ def note_step_differences(
             "compared at the steps that both have", f"{' and '.join(sorted(denser))} was evaluated more often"
         )
     return ()
+
+
+def _explain_earlier_end(runs: Runs, step: int) -> str:
+    planned = (trial for part in runs.pooled_from or (runs,) for trial in (part.plan or EMPTY_PLAN).get("trials", ()))
+    lengths = {trial["steps"] for trial in planned}
+    if step in lengths and max(lengths) > step:
+        return f"the longest common end; `--until {max(lengths)}` uses each variant's last end"
+    return "the trials had ended there before they trained on"
 
 
 def check_interpolation(

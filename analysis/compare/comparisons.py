@@ -81,7 +81,7 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, slices
 from minrl.analysis.runs.axis_rules import list_best_axes, list_tunable_axes
 from minrl.analysis.runs.comparability import list_varied_settings
-from minrl.analysis.runs.in_progress import select_finished_results
+from minrl.analysis.runs.earlier_ends import select_compared_ends
 from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.searches import list_searches
 from minrl.analysis.runs.tuning import has_tuning_runs, list_tuned_variants, reject_tuning_runs
@@ -163,7 +163,7 @@ class Comparisons:
         choose_by: the metric that decides best values; by default, or if no direction of it is better, the headline.
         The other arguments are those of `compare_variants`.
         """
-        sources = [select_finished_results(source) for source in sources]
+        sources = select_compared_ends(sources, variants)
         pooled = pool_sweeps(sources, accept or warns)
         planned = [str(trial["variant"]) for trial in pooled.missing]
         runs = add_untrained_variant(slices.select_by_settings(pooled, at or {}), variants or ())

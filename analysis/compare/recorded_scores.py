@@ -7,6 +7,7 @@ from minrl.analysis.compare.rivals import measure_scores
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.headlines import choose_table_endpoints, infer_better_direction
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.earlier_ends import keep_last_ends
 
 
 def measure_recorded_scores(runs: Runs) -> tuple[str, dict[str, dict[str, float]]]:
@@ -15,7 +16,7 @@ def measure_recorded_scores(runs: Runs) -> tuple[str, dict[str, dict[str, float]
 
 
 def _measure_trials(runs: Runs) -> tuple[str, dict[str, dict[str, float]]]:
-    comparisons = Comparisons([runs], checks=False).at_all_values()
+    comparisons = Comparisons([keep_last_ends(runs)], checks=False).at_all_values()
     runs = comparisons.runs
     shown = [comparisons.resolve_endpoint(name) for name in choose_table_endpoints(runs)]
     by_trial: dict[str, dict[str, float]] = {}

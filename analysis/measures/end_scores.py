@@ -73,6 +73,8 @@ class EndScoreResolver:
         if not responses:
             return None
         remedy = "; `minrl reevaluate` adds one that all share"
+        if (step := self._histories.runs.until) is not None:  # that command evaluates the last weights
+            remedy = f" at step {step}"
         if num_without := len(set(run_ids)) - len(responses):
             missing = f"a final evaluation{remedy}" if endpoint == "score" else "averaged weights"
             return f"only {len(responses)} of {len(responses) + num_without} runs have {missing}"

@@ -96,8 +96,9 @@ class Runs:
     baseline, main_metrics: the variant and the endpoints that the user has chosen for all views, the main one first.
     base_origins: the seed of each base model that `renumber_bases` has given another number.
     folders: the trial folders that were read, by run_id. The records of other runs are at `source`.
-    earlier_end: while finished trials take more steps, the step of their earlier end, which comparisons then use.
-    until: the step of the earlier end, if the runs were read as they were there (`analysis.runs.in_progress`).
+    earlier_ends: by run_id, the steps at which a run had finished before it got more (`analysis.runs.common_end`).
+    until: the step of the earlier end, if the runs were read as they were there (`analysis.runs.earlier_ends`).
+    `earlier_ends` then has only the runs that were read from such an end.
     origins: what the scores came from, by the values in the column `origin`. Pooled runs have them in `pooled_from`.
     outputs: the project's files that a variant writes, which are no edits for the others (`find_variant_outputs`).
 
@@ -126,7 +127,7 @@ class Runs:
     labelled_axes: tuple[str, ...] = ()
     axis_rules: Mapping[str, str] = field(default_factory=dict)
     at_all_values: Runs | None = field(default=None, repr=False)
-    earlier_end: int | None = None
+    earlier_ends: Mapping[str, tuple[int, ...]] = field(default_factory=dict, repr=False)
     until: int | None = None
     origins: Mapping[str, Origin] = field(default_factory=dict, repr=False)
     outputs: frozenset[str] = field(default=frozenset(), repr=False)

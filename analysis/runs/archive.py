@@ -3,7 +3,8 @@
 An archive is a zip file with a `manifest.json` and, for each sweep, `<sweep>/runs.parquet` and
 `<sweep>/metrics.parquet`. If the runs recorded which problems they solved, there are also `<sweep>/eval.parquet` and
 `<sweep>/final.parquet`, and on request `<sweep>/samples.parquet` and `<sweep>/groups.parquet`. Imported runs have
-`<sweep>/problems.parquet` instead (`analysis.runs.problems`).
+`<sweep>/problems.parquet` instead (`analysis.runs.problems`). Runs that have continued after an end have
+their metrics and other tables of that end in `<sweep>/ends/step_<k>/`.
 
 The manifest contains the SHA-256 of each file, each sweep's plan, and the versions that made the runs and the archive.
 Equal runs give equal bytes, apart from the time of writing, which SOURCE_DATE_EPOCH can fix.
@@ -26,6 +27,7 @@ from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.assembly import assemble_runs
 from minrl.analysis.runs.completeness import get_trial_states
 from minrl.analysis.runs.frames import TEXT_COLUMNS, mask_run_table, parse_axes_tag
+from minrl.analysis.runs.in_progress import add_earlier_ends
 from minrl.analysis.runs.load import make_unknown_sweep_error
 from minrl.analysis.runs.manifest import ZIP_READ_ERRORS, is_safe_folder_name, read_manifest, read_member
 from minrl.analysis.runs.setups import add_setup_columns
@@ -35,12 +37,14 @@ from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.limits import LimitError, check_unpacked_size, check_value_count
 from minrl.core.tables.sizes import CELLS_PER_VALUE, measure_parquet_size
 from minrl.records.archive import ArchivedSweep, split_archived_plan
+from minrl.records.directory import ENDS_DIR
 from minrl.records.masked_copies import mask_environment
 from minrl.records.origin import Origin
 from minrl.records.source import CODE_DIR
 
 ARCHIVE_SUFFIX = ".zip"
 BUILT_IN_ARCHIVES_DIR = Path(__file__).parents[1] / "shipped"  # archives that are part of minrl
+METRICS_TABLE = "metrics"
 AXES_COLUMN = "axes"  # column of runs.parquet: a JSON object, because an axis may mix numbers and strings
 _READ_ERRORS = (*ZIP_READ_ERRORS, pa.ArrowException)
 
@@ -103,6 +107,11 @@ def read_trial_code(path: Path, sweep: str) -> dict[str, dict[str, bytes]]:
                 raise ConfigError(f"{path} has code with the path {match[2][:80]!r}, which minrl does not unpack")
             code.setdefault(match[1], {})[match[2]] = _read_verified_member(path, archive, match[0], hashes)
     return code
+
+
+def name_end_table(step: int, kind: str) -> str:
+    """The kind under which an archive has a table of the runs' earlier ends at `step`."""
+    return f"{ENDS_DIR}/step_{step}/{kind}"
 
 
 def sweep_folder_name(sweep: str) -> str:
@@ -169,6 +178,8 @@ def _build_runs(entry: ArchivedSweep, runs: pa.Table, metrics: pa.Table, pattern
     stored = StoredSweep(table, history, axes, plan, imported=imported)
     origins = {digest: Origin.from_dict(content) for digest, content in entry.get("origins", {}).items()}
     assembled = assemble_runs(entry["name"], stored, patterns, origins)
+    ends = {run_id: list(map(int, steps)) for run_id, steps in entry.get("ends", {}).items()}
+    assembled = add_earlier_ends(assembled, ends)
     return replace(assembled, environments=tuple(map(mask_environment, entry["environments"])), source=source)
 
 

@@ -20,8 +20,9 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from minrl.analysis.runs import ALL_KEYS, Runs
-from minrl.analysis.runs.archive import AXES_COLUMN, sweep_folder_name
+from minrl.analysis.runs.archive import AXES_COLUMN, METRICS_TABLE, name_end_table, sweep_folder_name
 from minrl.analysis.runs.contents import strip_plan_paths, strip_table_paths
+from minrl.analysis.runs.earlier_ends import read_earlier_ends
 from minrl.analysis.runs.evaluations import drop_stored_folders, list_evaluation_folders
 from minrl.analysis.runs.frames import to_python_scalar
 from minrl.analysis.runs.problems import PROBLEMS_TABLE
@@ -74,13 +75,10 @@ def write_archive(
     for name in names:
         if names.count(name) > 1:
             raise ConfigError(f"two of the sweeps are called {name!r}: names in an archive must be unique")
-    folders = [SOLVED_FOLDER, PROBLEMS_TABLE]
-    if samples:
-        folders += RESPONSE_FOLDERS
     members: dict[str, bytes] = {}
     entries = []
     for runs in sources:
-        entry, files = _serialize_sweep(runs, metric_keys, [*folders, *list_evaluation_folders(runs, samples)])
+        entry, files = _serialize_sweep(runs, metric_keys, samples)
         members |= files | _read_private_files(runs, logs, code)
         entries.append(entry)
     return _write_zip_with_manifest(path, entries, members, replace)
@@ -121,18 +119,39 @@ def _write_zip_with_manifest(
 
 
 def _serialize_sweep(
-    runs: Runs, metric_keys: Sequence[str] | None, kinds: Sequence[str]
+    runs: Runs, metric_keys: Sequence[str] | None, samples: bool
 ) -> tuple[ArchivedSweep, dict[str, bytes]]:
     metrics = _extract_metric_history(runs, metric_keys)
     folder = sweep_folder_name(runs.sweep)
     files = {f"{folder}/runs.parquet": _run_table_to_arrow(runs), f"{folder}/metrics.parquet": metrics.to_arrow()}
-    recorded = {f"{folder}/{kind}.parquet": table for kind in kinds if (table := collect_step_tables(kind, runs))}
+    tables = _collect_tables(runs, samples)
+    ends: dict[str, list[int]] = {}
+    for step, at_end in read_earlier_ends(runs).items():
+        if not any(_is_metric_selected(name, metric_keys) for name in at_end.logged):
+            continue
+        of_end = _collect_tables(at_end, samples)
+        of_end[METRICS_TABLE] = _extract_metric_history(at_end, metric_keys).to_arrow()
+        tables |= {name_end_table(step, kind): table for kind, table in of_end.items()}
+        for run_id in at_end.earlier_ends:
+            ends.setdefault(run_id, []).append(step)
+    recorded = {f"{folder}/{kind}.parquet": table for kind, table in tables.items()}
     members = {
         name: _to_parquet_bytes(content)
         for name, content in with_progress_bar(files.items(), f"compressing {runs.sweep}")
     }
     entry = _build_manifest_entry(runs, len(metrics), recorded)
+    if ends:
+        entry["ends"] = ends
     return entry, members | {name: _list_table_to_parquet(content) for name, content in recorded.items()}
+
+
+def _collect_tables(runs: Runs, samples: bool) -> dict[str, pa.Table]:
+    """The tables that the runs have recorded besides their metrics, by kind."""
+    kinds = [SOLVED_FOLDER, PROBLEMS_TABLE]
+    if samples:
+        kinds += RESPONSE_FOLDERS
+    kinds += list_evaluation_folders(runs, samples)
+    return {kind: table for kind in kinds if (table := collect_step_tables(kind, runs))}
 
 
 def _read_private_files(runs: Runs, logs: bool, code: bool) -> dict[str, bytes]:

@@ -12,6 +12,7 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.common_end import choose_common_end
 from minrl.analysis.runs.frames import format_grid_cell
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.values import join_truncated
@@ -84,8 +85,8 @@ def describe_unfinished_trials(runs: Runs) -> str | None:
             reason_text = f": {join_truncated(reasons, 2, ', ')}" if reasons else ""
             parts.append(f"{len(trials)} {state} ({_format_cells_and_seeds(trials)}{reason_text})")
     line = f"sweep {runs.sweep} is incomplete: of {len(table)} trials {', '.join(parts)}"
-    if runs.earlier_end is not None:
-        line += f"; comparisons use the earlier end at step {runs.earlier_end} for now"
+    if (end := choose_common_end([runs])) is not None and not end.is_lasting:
+        line += f"; comparisons use the earlier end at step {end.step} for now"
     return line
 
 

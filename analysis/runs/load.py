@@ -9,7 +9,7 @@ from typing import cast
 from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.assembly import assemble_runs
 from minrl.analysis.runs.frames import build_run_table
-from minrl.analysis.runs.in_progress import add_stop_requests, apply_plan_to_runs, choose_earlier_end
+from minrl.analysis.runs.in_progress import add_earlier_ends, add_stop_requests, apply_plan_to_runs
 from minrl.analysis.runs.stores import RunStore, StoredRun
 from minrl.analysis.runs.stores.artifacts import read_json_artifact
 from minrl.analysis.runs.stores.cache import DiskHistoryCache, MemoryHistoryCache
@@ -25,6 +25,7 @@ from minrl.core.commands import format_cli_command
 from minrl.core.errors import ConfigError, DamagedError, did_you_mean
 from minrl.core.values import pluralize
 from minrl.records.directory import ORIGIN_FILE
+from minrl.records.earlier_ends import list_earlier_end_steps
 from minrl.records.environment import TrialEnvironment
 from minrl.records.masked_copies import mask_environment
 from minrl.records.origin import Origin
@@ -81,7 +82,7 @@ def load_sweep_runs(
         raise ConfigError(f"sweep {sweep!r} has {pluralize(len(table), 'trial')} but no metric yet: see {status}")
     source = uri if len(folders) < len(trials) else str(Path(store.identity, sweep))
     runs = replace(runs, environments=recorded, source=source, folders=folders)
-    return replace(runs, earlier_end=choose_earlier_end(runs))
+    return add_earlier_ends(runs, {run_id: list_earlier_end_steps(folder) for run_id, folder in folders.items()})
 
 
 def load_trials(folders: Sequence[Path], metric_keys: Sequence[str]) -> Runs | None:

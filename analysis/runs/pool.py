@@ -104,7 +104,7 @@ def _merge_sources(sources: Sequence[Runs], accept: bool) -> Runs:
         source=" and ".join(dict.fromkeys(source.source for source in sources if source.source)),
         pooled_looks=max((source.looks for source in sources), key=len),
         known_missing=_list_missing_trials(sources, table),
-        earlier_end=sources[0].earlier_end if len({source.earlier_end for source in sources}) == 1 else None,
+        earlier_ends={run: steps for source in sources for run, steps in source.earlier_ends.items()},
         until=max((source.until for source in sources if source.until is not None), default=None),
         baseline=sources[0].baseline,
         axis_rules=sources[0].axis_rules,

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from minrl.analysis.runs import ALL_KEYS, Runs, drafts
-from minrl.analysis.runs.in_progress import select_end_at_step
+from minrl.analysis.runs.earlier_ends import select_end_at_step
 from minrl.analysis.runs.load import ReadProgress
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.analysis.runs.source import make_results_file_name, open_sources

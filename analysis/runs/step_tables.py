@@ -15,7 +15,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
-from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, read_extra_table
+from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, name_end_table, read_extra_table
 from minrl.analysis.runs.evaluations import find_stored_folder
 from minrl.analysis.runs.problems import PROBLEMS_TABLE
 from minrl.analysis.runs.replicates import BASE_SEED
@@ -142,6 +142,8 @@ def _iter_table_readers(
         modified_ns = file.stat().st_mtime_ns if file.is_file() else 0
         for row in rows:
             stored = find_stored_folder(folder, runs, row["run_id"])
+            if runs.until is not None and row["run_id"] in runs.earlier_ends:
+                stored = name_end_table(runs.until, stored)
             yield from _iter_indexed_readers(*_index_archive_table(runs.source, modified_ns, runs.sweep, stored), [row])
     elif runs.problems is not None:  # the files were read directly, and have no other tables
         if folder == PROBLEMS_TABLE:

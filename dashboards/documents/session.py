@@ -22,7 +22,7 @@ from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX, read_archive
 from minrl.analysis.runs.axis_labels import label_by_axes, varies_only_axes
-from minrl.analysis.runs.in_progress import select_end_at_step
+from minrl.analysis.runs.earlier_ends import select_end_at_step
 from minrl.analysis.runs.load import load_sweep_runs
 from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.resolved_sources import ResolvedSources

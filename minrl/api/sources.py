@@ -74,7 +74,7 @@ def resolve_sources(
         warnings = (*opened.warnings, *result.warnings)
         opened = replace(opened, study=result.study.runs(), lines=tuple(result.lines), warnings=warnings)
     elif flags:
-        if sweeps and all(parse_archive_source(name, runs_dir)[0] is None for name in sweeps):
+        if sweeps and all(find_imported_archive(runs_dir, name) is None for name in sweeps):
             opened = replace(opened, until=options.until)
             flags = replace(options, until=None).arguments()
         if flags:

@@ -33,6 +33,7 @@ class ArchivedSweep(TypedDict):
     environments: list[TrialEnvironment]  # one for each combination of commit, code and hardware
     plan: Plan | ImportedPlan | None  # None if its store had none
     origins: NotRequired[dict[str, dict[str, Any]]]  # each origin.json, by its digest. Absent: its runs have none
+    ends: NotRequired[dict[str, list[int]]]  # by run_id, the steps of its earlier ends. Absent: it has none of them
 
 
 class ArchiveManifest(TypedDict):

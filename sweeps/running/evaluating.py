@@ -8,10 +8,13 @@ import os
 import socket
 import time
 from collections.abc import Callable, Sequence
+from pathlib import Path
 
 from minrl.core.errors import RankDiedError, ServiceError
 from minrl.records.directory import LifecycleState, TrialRecord, TrialStatus
+from minrl.records.earlier_ends import find_earlier_end
 from minrl.records.owner import lock_trial_dir, run_heartbeat
+from minrl.records.plan import EMPTY_PLAN, read_intact_plan
 from minrl.records.reevaluation import list_missing_evaluations
 from minrl.sweeps.trainers.interface import Progress
 from minrl.trainer.evaluation.planned import PlannedEvaluation
@@ -57,6 +60,17 @@ def run_evaluations(
             write_state(LifecycleState.failed if errors else LifecycleState.interrupted, reason)
     if errors:
         raise next(iter(errors.values()))
+
+
+def list_ends_to_evaluate(trial: Path, evaluation: PlannedEvaluation) -> list[Path]:
+    """The trial's earlier ends that lack this result and have their model, at the lengths of other planned trials.
+
+    Comparisons with these trials use them (`analysis.runs.common_end`).
+    """
+    lengths = {entry["steps"] for entry in (read_intact_plan(trial.parent) or EMPTY_PLAN)["trials"]}
+    ends = filter(None, (find_earlier_end(trial, step) for step in sorted(lengths)))
+    wanted = {evaluation.name: evaluation.key}
+    return [end for end in ends if (end / "policy").is_dir() and list_missing_evaluations(TrialRecord(end), wanted)]
 
 
 def _describe_error(name: str, error: Exception) -> str:

@@ -30,7 +30,7 @@ from minrl.records.submissions import choose_code_modes
 from minrl.records.tracking.parent import sync_sweep_to_mlflow
 from minrl.records.tracking.store import MlflowTarget
 from minrl.sweeps.planning.ledger import can_be_evaluated
-from minrl.sweeps.running.evaluating import run_evaluations
+from minrl.sweeps.running.evaluating import list_ends_to_evaluate, run_evaluations
 from minrl.sweeps.storage.interface import SHARED_DISK, Storage
 from minrl.sweeps.trainers.interface import Attempt, LauncherFactory, Progress, Trainer
 from minrl.sweeps.trainers.registry import get_trial_trainer
@@ -184,7 +184,10 @@ class TrialRunner:
     def _evaluate(self, evaluation: PlannedEvaluation) -> Progress:
         if evaluation.names_code:  # it means the user's present files, so those on the submitted copy come first
             self._code.close()
-        return self._job.trainer.evaluate(self._attempt, evaluation)
+        trainer = self._job.trainer
+        for end in list_ends_to_evaluate(self._attempt.path, evaluation):  # first, so that a killed job does it again
+            yield from trainer.evaluate(replace(self._attempt, path=end), evaluation)
+        yield from trainer.evaluate(self._attempt, evaluation)
 
     def _send_to_mlflow(self, what: str) -> None:
         if self._job.tracking is not None and (record := TrialRecord(self._storage.path)).exists:

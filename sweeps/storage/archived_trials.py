@@ -10,6 +10,7 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
+from minrl.analysis.runs.earlier_ends import keep_last_ends
 from minrl.analysis.runs.evaluations import HEADLINE, LoggedEvaluation, read_logged_evaluations
 from minrl.analysis.runs.frames import ORIGIN
 from minrl.analysis.runs.slices import keep_runs_without_axes
@@ -60,7 +61,7 @@ class ArchivedTrial:
         return self.runs.origins.get(str(self.row.get(ORIGIN)))
 
     def measure_for_search(self, metric: str | None) -> SearchResult:
-        runs = replace(self.runs, plan=None)
+        runs = replace(keep_last_ends(self.runs), plan=None)
         alone = keep_runs_without_axes(runs, runs.runs[runs.runs["run_id"] == self.row["run_id"]], ())
         return measure_trial(alone, metric, "")
 
