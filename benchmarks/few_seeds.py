@@ -15,20 +15,20 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 
+from minrl.analysis.compare.advice import advise_on_difference
+from minrl.analysis.compare.comparing import Comparison
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import PairedDifference, estimate_difference
+from minrl.analysis.compare.difference import PairedDifference, build_difference
 from minrl.analysis.compare.estimator import UnitSample, UnpairedSamples
-from minrl.analysis.compare.more_seeds import forecast_new_seeds
 from minrl.analysis.compare.over_problems import ProblemIntervalEstimator
 from minrl.analysis.compare.ranking import apply_holm_correction
+from minrl.analysis.compare.request import ComparisonRequest, HypothesisKind
 from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.histories import RunHistories
-from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.archive import BUILT_IN_ARCHIVES_DIR
 from minrl.analysis.runs.source import open_sources
-from minrl.analysis.statistics.looks import ONE_LOOK
 from minrl.analysis.statistics.means import MIN_UNITS, Array, estimate_mean
 from minrl.core.text_table import TextTable
 from minrl.extras.gate.requirements import GateOutcome, Requirement, decide_requirement
@@ -92,14 +92,9 @@ def compare_final_scores(new: Array, old: Array, paired: bool) -> PairedDifferen
     )
     samples = None if paired and len(new) >= MIN_UNITS else UnpairedSamples(new_sample, old_sample)
     values = new - old if samples is None else samples.differences
-    return estimate_difference(
-        ["new"],
-        ["old"],
-        FINAL,
-        XAxis.step,
-        UnitDifferences(values, new_sample.bases, new_sample.seeds, samples=samples),
-        ONE_LOOK,
-    )
+    request = ComparisonRequest("final_score", ("new",), ("old",), HypothesisKind.description)
+    differences = UnitDifferences(values, new_sample.bases, new_sample.seeds, samples=samples)
+    return build_difference(Comparison(request, differences), FINAL)
 
 
 def is_significant(difference: PairedDifference) -> bool:
@@ -178,7 +173,8 @@ def simulate_seed_forecasts(studies: int, first: int, paired: bool = True) -> pd
     rng, rows = np.random.default_rng(1), []
     for _ in range(studies):
         old = compare_final_scores(_draw_normal(rng, first), _draw_normal(rng, first), paired)
-        for forecast in forecast_new_seeds(old, None, margin=FORECAST_EFFECT):
+        advice = advise_on_difference(old, margin=FORECAST_EFFECT)
+        for forecast in advice.options if advice else ():
             new = compare_final_scores(
                 _draw_normal(rng, forecast.seeds) + FORECAST_EFFECT, _draw_normal(rng, forecast.seeds), True
             )

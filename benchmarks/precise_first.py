@@ -22,6 +22,7 @@ from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.estimation import estimate_claim_test
 from minrl.analysis.claims.study_size import extra_units_for_noise, find_fastest_k
 from minrl.analysis.claims.verdicts import ClaimFinding
+from minrl.analysis.compare.comparing import Comparison
 from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.cost import SeedCost
 from minrl.analysis.measures.evaluations import RecordedEvaluations, compute_problem_differences
@@ -65,7 +66,7 @@ def choose_num_responses(counts: NDArray[np.int64]) -> int:
     ]
     noise = np.mean([compute_problem_differences(pair, [1, -1]).noise for pair in zip(*evaluations, strict=True)])
     pairs = UnitDifferences(np.zeros(counts.shape[1]), (), ())  # the choice does not use the differences
-    finding = ClaimFinding(TEST, pairs, ClaimStatus.undecided, estimate_claim_test(TEST, pairs, LOOKS))
+    finding = ClaimFinding(TEST, pairs, ClaimStatus.undecided, estimate_claim_test(Comparison(TEST, pairs, LOOKS)))
     return find_fastest_k(extra_units_for_noise([finding], ALPHA / 2, [float(noise)]), FIRST_K, COST, counts.shape[1])
 
 

@@ -88,6 +88,7 @@ TESTS = {  # module: files of its tests, the nearest first
     "analysis/statistics/means.py": [f"{STATISTICS}means.py", f"{CLAIMS}decision.py", f"{CLAIMS}evaluate.py"],
     "analysis/statistics/power.py": [f"{STATISTICS}power.py"],
     "analysis/claims/decision.py": [f"{CLAIMS}decision.py", f"{CLAIMS}evaluate.py"],
+    "analysis/compare/comparing.py": [f"{CLAIMS}evaluate.py", "tests/analysis/compare/test_one_path.py"],
     "analysis/claims/findings.py": [
         f"{CLAIMS}evaluate.py",
         f"{CLAIMS}gain.py",

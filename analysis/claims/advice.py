@@ -17,6 +17,7 @@ from minrl.analysis.claims.movement import NO_GAIN, NOT_MOVED
 from minrl.analysis.claims.roles import assign_roles
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.compare.conditions import TOO_FEW_EVALUATIONS
+from minrl.analysis.compare.more_seeds import choose_next_seeds
 from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.cost import SeedCost, estimate_seed_cost, find_reevaluation_options
 from minrl.analysis.measures.endpoints import WINDOW_SHARE, early_mean
@@ -148,15 +149,13 @@ class CommandAdvisor:
             return CommandSequence([SuggestedCommand(f"minrl sweep {_get_sweep_file(source)}")])
         if not verdict.has_few_units or get_declared_claims(source.plan):
             return None
-        seeds = format_seed_ranges(_choose_next_seeds(source, FIRST_SEEDS))
-        return CommandSequence(
-            [
-                SuggestedCommand(
-                    f"minrl sweep {_get_sweep_file(source)} --add-seeds {seeds}",
-                    self.cost(source).training * FIRST_SEEDS,
-                )
-            ]
-        )
+        return self.build_more_seeds_commands(source, FIRST_SEEDS)
+
+    def build_more_seeds_commands(self, source: Runs, num_seeds: int) -> CommandSequence:
+        """The command that adds this many seeds to all variants of the sweep."""
+        seeds = format_seed_ranges(choose_next_seeds(source, num_seeds))
+        command = f"minrl sweep {_get_sweep_file(source)} --add-seeds {seeds}"
+        return CommandSequence([SuggestedCommand(command, self.cost(source).training * num_seeds)])
 
     def build_confirm_commands(self, verdicts: Sequence[ClaimVerdict], num_seeds: int) -> CommandSequence:
         """The commands that train new seeds, evaluate them like the old ones, and test these claims on them.
@@ -171,7 +170,7 @@ class CommandAdvisor:
                 [SuggestedCommand(f"minrl claims NEW_RUNS --confirm {_join_claim_ids(ids)}{options}")],
                 before="train them",
             )
-        seeds = _choose_next_seeds(source, num_seeds)
+        seeds = choose_next_seeds(source, num_seeds)
         name = name_confirmation_sweep(source.sweep, seeds)
         cost = self.cost(source, self.variants(verdicts))
         responses, _ = _find_used_reevaluation(source, verdicts) or (0, None)  # the new seeds get it, too
@@ -268,12 +267,6 @@ def _quote_file_or_archive(source: Runs) -> str:
     if archive.suffix != ARCHIVE_SUFFIX or not source.has_standard_settings:
         return quote(_get_sweep_file(source))
     return quote(f"{archive.name if archive.parent == BUILT_IN_ARCHIVES_DIR else archive}:{source.sweep}")
-
-
-def _choose_next_seeds(source: Runs, num_seeds: int) -> range:
-    """The next seeds. The plan also lists those that `--only-seeds` has left out."""
-    first = max([int(source.runs["seed"].max()), *(source.plan or EMPTY_PLAN).get("seeds", ())]) + 1
-    return range(first, first + num_seeds)
 
 
 def _find_used_reevaluation(source: Runs, verdicts: Sequence[ClaimVerdict]) -> tuple[int, int | None] | None:

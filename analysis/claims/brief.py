@@ -223,12 +223,12 @@ def _describe_untested_claims(verdicts: Sequence[ClaimVerdict]) -> list[str]:
 
 
 def suggest_study_next_step(verdicts: Sequence[ClaimVerdict]) -> tuple[str, list[tuple[str, str]]]:
-    """One sentence and its commands: the step that must come first, or else the confirmation."""
+    """One sentence and its commands: the step that must come first, or else a confirmation."""
     open_verdicts = [candidate for candidate in verdicts if outlook.describe_claim_next_step(candidate)]
     if not open_verdicts:
         return "", []
     first = next(
-        (candidate for candidate in open_verdicts if not (candidate.outlook and candidate.outlook.claims)), None
+        (candidate for candidate in open_verdicts if not candidate.outlook or candidate.outlook.adds_seeds), None
     )
     if first is not None:
         text = outlook.describe_claim_next_step(first, ending="")

@@ -84,6 +84,11 @@ class ClaimCatalogue:
         """The file with only these claims."""
         return replace(self, claims=tuple(claim for claim in self.claims if claim.id in ids))
 
+    def list_sides(self, test: ComparisonRequest) -> tuple[tuple[str, ...], tuple[str, ...]]:
+        """The variants that have the roles `of`, and those that have the roles `against`."""
+        of, against = (tuple(self.roles[role] for role in side) for side in (test.of, test.against))
+        return of, against
+
     def list_needed_variants(self, claim: Claim) -> list[str]:
         """The variants that a verdict on this claim needs, including those of the gain."""
         roles = (*claim.roles, *(self.gain.roles if self.gain else ()))

@@ -1,21 +1,17 @@
-"""Estimates the difference for one test of a claim, before any decision."""
+"""The evidence of a comparison for one test of a claim, before any decision."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
-from minrl.analysis.claims.catalogue import ComparisonRequest
 from minrl.analysis.claims.decision import PValues, compute_p_values
-from minrl.analysis.compare.estimator import Doubt
-from minrl.analysis.compare.unit_differences import UnitDifferences
-from minrl.analysis.statistics.looks import PlannedLooks
+from minrl.analysis.compare.comparing import Comparison
 from minrl.analysis.statistics.means import (
     Heterogeneity,
     InferenceScope,
     MeanEstimate,
-    SensitivityCheck,
     choose_inference_scope,
     estimate_heterogeneity,
 )
-from minrl.analysis.statistics.shares import ShareEstimate, estimate_share
+from minrl.analysis.statistics.shares import ShareEstimate
 
 
 @dataclass(frozen=True)
@@ -35,18 +31,16 @@ class EstimatedTest:
     share: ShareEstimate | None = None
 
 
-def estimate_claim_test(
-    test: ComparisonRequest, pairs: UnitDifferences, looks: PlannedLooks, about: InferenceScope | None = None
-) -> EstimatedTest:
-    """Estimates the mean of at least one difference. `about` is for pairs, and defaults to what their design allows."""
-    about = (about or choose_inference_scope(pairs.bases)) if pairs.samples is None else pairs.samples.about
-    estimate = pairs.estimate(looks, about)
-    share = None
-    if test.share is not None:
-        at_zero, at_one = (end.estimate(looks, about) for end in pairs.share_ends)
-        share = estimate_share(at_zero, estimate, at_one, test.share)
-        has_lead = SensitivityCheck(Doubt.no_lead, share.whole, below=False, is_for_sign=True)
-        estimate = replace(estimate, checks=(*estimate.checks, has_lead))
-    base_variation = estimate_heterogeneity(pairs.values, pairs.bases) if pairs.samples is None else None
-    without_collapsed = None if pairs.without is None else pairs.without.estimate(looks, about)
-    return EstimatedTest(estimate, about, compute_p_values(test, estimate), base_variation, without_collapsed, share)
+def estimate_claim_test(comparison: Comparison) -> EstimatedTest:
+    """The evidence of a comparison that has at least one difference."""
+    pairs, estimate, rest = comparison.values, comparison.estimate, comparison.without_collapsed
+    assert estimate is not None
+    is_paired = pairs.samples is None
+    return EstimatedTest(
+        estimate,
+        pairs.samples.about if pairs.samples else comparison.about or choose_inference_scope(pairs.bases),
+        compute_p_values(comparison.request, estimate),
+        estimate_heterogeneity(pairs.values, pairs.bases) if is_paired else None,
+        None if rest is None else rest.estimate,
+        comparison.share,
+    )

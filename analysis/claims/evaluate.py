@@ -16,7 +16,7 @@ from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue
 from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.claims.confirmations import find_preregistered_claims
 from minrl.analysis.claims.decision import ClaimStatus, decide_claims
-from minrl.analysis.claims.findings import ClaimTester
+from minrl.analysis.claims.findings import ClaimRules, run_claim_test
 from minrl.analysis.claims.outlook import with_outlooks
 from minrl.analysis.claims.roles import assign_roles, report_doubtful_roles
 from minrl.analysis.claims.sensitivity import restrict_to_axis_value, with_axis_value_verdicts
@@ -28,6 +28,7 @@ from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict, list_test
 from minrl.analysis.compare.estimator import Doubt, get_planned_looks
 from minrl.analysis.compare.interval_width import WidthAnalyzer
 from minrl.analysis.compare.request import ComparisonOptions
+from minrl.analysis.measures.benchmarks import with_benchmark_mean
 from minrl.analysis.measures.budget import is_budget_logged
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, drafts
@@ -134,17 +135,18 @@ def evaluate_claims(
     A claim is not tested if its variants differ in a setting that it does not allow. Raises `ConfigError` if the runs
     of one variant differ in their settings. With `accept`, both are only warnings.
     """
-    pooled = pool_sweeps(select_compared_ends(sources), accept)
-    catalogue, confirms = _select_claims(catalogue or load_claims(), sources, pooled, confirm)
+    catalogue = catalogue or load_claims()
+    variants = None if catalogue.names_methods else list(catalogue.roles.values())
+    pooled = pool_sweeps(select_compared_ends(sources, variants), accept)
+    catalogue, confirms = _select_claims(catalogue, sources, pooled, confirm)
     family_sizes = {question: len(claims) for question, claims in catalogue.by_question.items()}
     if only is not None:
         catalogue = catalogue.select_claims(only)
     reject_tuning_runs(pooled)
     report_doubtful_roles(catalogue)
-    runs = add_untrained_variant(pooled, catalogue.roles.values(), catalogue.gaining_variant)
+    runs = with_benchmark_mean(add_untrained_variant(pooled, catalogue.roles.values(), catalogue.gaining_variant))
     options = ComparisonOptions(unpaired, accept, counts_base_noise=catalogue.gaining_variant is not None)
-    tester = ClaimTester(runs, options, get_planned_looks(sources), about)
-    decide = partial(_compute_verdicts, tester, family_sizes)
+    decide = partial(_compute_verdicts, runs, ClaimRules(options, get_planned_looks(sources), about), family_sizes)
     advice, tuned = CommandAdvisor(sources, catalogue), list_tuned_settings(sources)
     verdicts = [
         replace(
@@ -179,24 +181,23 @@ def _select_claims(
 
 
 def _compute_verdicts(
-    tester: ClaimTester, family_sizes: Mapping[str, int], catalogue: ClaimCatalogue
+    runs: Runs, rules: ClaimRules, family_sizes: Mapping[str, int], catalogue: ClaimCatalogue
 ) -> list[ClaimVerdict]:
     """Tests each claim, and decides it with the correction for the `family_sizes` claims of its question."""
     gain: tuple[ClaimFinding, ...] = ()
     if catalogue.gain:  # it needs no correction, because it can only take verdicts away
-        gain = tuple(tester.run_test(catalogue, catalogue.gain, test) for test in catalogue.gain.tests)
+        gain = tuple(run_claim_test(runs, rules, catalogue, catalogue.gain, test) for test in catalogue.gain.tests)
     return [
-        _decide_verdict(_test_claim(tester, catalogue, claim, gain), family_sizes[claim.question])
+        _decide_verdict(_test_claim(runs, rules, catalogue, claim, gain), family_sizes[claim.question])
         for claim in catalogue.claims
     ]
 
 
 def _test_claim(
-    tester: ClaimTester, catalogue: ClaimCatalogue, claim: Claim, gain: tuple[ClaimFinding, ...]
+    runs: Runs, rules: ClaimRules, catalogue: ClaimCatalogue, claim: Claim, gain: tuple[ClaimFinding, ...]
 ) -> ClaimVerdict:
     """The results of the claim's tests, and the description of its runs. The claim is not decided yet."""
-    runs = tester.runs
-    findings = tuple(tester.run_test(catalogue, claim, test, gain) for test in claim.tests)
+    findings = tuple(run_claim_test(runs, rules, catalogue, claim, test, gain) for test in claim.tests)
     rows = zip(*map(runs.read_column, ("variant", "state", "sweep")), strict=True)
     ended = [(variant, state, sweep) for variant, state, sweep in rows if state in keys.ENDED]
     states = {role: [state for variant, state, _ in ended if variant == catalogue.roles[role]] for role in claim.roles}
@@ -204,7 +205,7 @@ def _test_claim(
     return ClaimVerdict(
         claim=claim,
         findings=findings,
-        beside=tuple(tester.run_test(catalogue, claim, test, gain) for test in claim.beside),
+        beside=tuple(run_claim_test(runs, rules, catalogue, claim, test, gain) for test in claim.beside),
         gain=gain,
         diverged={role: (role_states.count("diverged"), len(role_states)) for role, role_states in states.items()},
         stopped={role: (role_states.count("stopped"), len(role_states)) for role, role_states in states.items()},

@@ -1,11 +1,11 @@
-"""Chooses the undecided claims that new seeds should confirm, and describes this next step.
+"""Asks `advise_seeds` what undecided claims need, and describes this next step.
 
-A test of old and new seeds together would be a second look at the old ones. So new seeds are tested on their own, as a
-confirmation. Its claims are named before it is trained, and it is corrected for these claims only. The numbers come
-from `analysis.compare.more_seeds`. `benchmarks/following_advice.py` measures the error rate of a user who follows them.
+A sweep that records its looks gets more seeds, and keeps those that it has. Otherwise, or if only a smaller correction
+gives enough power, new seeds are tested on their own, as a confirmation. Its claims are named before it is trained, and
+it is corrected for these claims only. `benchmarks/following_advice.py` measures the error rate of confirmations.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from math import isnan
@@ -15,20 +15,21 @@ from minrl.analysis.claims.catalogue import ComparisonRequest, HypothesisKind
 from minrl.analysis.claims.decision import per_claim_alpha
 from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict, SeedOutlook, list_test_estimates
 from minrl.analysis.compare.more_seeds import (
-    MIN_USEFUL_POWER,
     NEW_SEED_COUNTS,
+    SeedAdvice,
     SeedForecast,
+    SeedQuestion,
+    advise_seeds,
+    can_pool_new_seeds,
     describe_seed_forecasts,
-    design_follow_up,
     format_plus_minus,
     has_variance_estimate,
-    narrows_interval,
 )
 from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.measures.cost import format_approximate_time
 from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE, STEPS, TOKENS
+from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
 from minrl.analysis.statistics.means import MeanEstimate, as_float
-from minrl.analysis.statistics.power import TARGET_POWER
 
 FORECAST_HEADING = f"95% interval with {', '.join(map(str, NEW_SEED_COUNTS))} new seeds"
 MIN_NOISE_SHARE = 0.5  # the share of the variance from which evaluation noise is mentioned
@@ -53,27 +54,18 @@ class UndecidedClaim:
     def weakest(self) -> tuple[ComparisonRequest, MeanEstimate]:
         """The test with the least power, which limits the power of the claim."""
         return min(
-            self.tests, key=lambda pair: self._forecast_test(pair[0], pair[1], max(NEW_SEED_COUNTS), 1, False).chance
+            self.tests, key=lambda pair: advise_seeds(self._ask(pair[0], pair[1], 1), pooled=False).options[-1].chance
         )
 
-    def forecast_seeds(self, num_seeds: int, family_size: int, pooled: bool = False) -> SeedForecast:
-        """What `num_seeds` seeds give for the weakest test, after correction for `family_size` claims."""
-        return self._forecast_test(*self.weakest, num_seeds, family_size, pooled)
+    def advise(self, family_size: int, pooled: bool = False, counts: Sequence[int] = NEW_SEED_COUNTS) -> SeedAdvice:
+        """The advice for the weakest test, after correction for `family_size` claims."""
+        advice = advise_seeds(self._ask(*self.weakest, family_size), pooled, counts=counts)
+        return replace(advice, seeds=None) if self.is_confirmation else advice
 
-    def is_worth_confirming(self, num_seeds: int, family_size: int, power: float) -> bool:
-        """Whether `num_seeds` seeds have this power, and a clearly narrower interval than the present runs."""
-        estimate = self.weakest[1]
-        follow_up = design_follow_up(estimate, num_seeds, bases=self.bases)
-        narrows = narrows_interval(follow_up, estimate, per_claim_alpha(family_size), per_claim_alpha(self.family))
-        return narrows and not self.is_confirmation and self.forecast_seeds(num_seeds, family_size).chance >= power
-
-    def _forecast_test(
-        self, test: ComparisonRequest, estimate: MeanEstimate, num_seeds: int, family_size: int, pooled: bool
-    ) -> SeedForecast:
+    def _ask(self, test: ComparisonRequest, estimate: MeanEstimate, family_size: int) -> SeedQuestion:
         assert test.relevant is not None
-        follow_up = design_follow_up(estimate, num_seeds, pooled, self.bases)
-        power = follow_up.power(test.relevant, per_claim_alpha(family_size), test.test is HypothesisKind.equivalence)
-        return SeedForecast(num_seeds, power, None, test.relevant, follow_up.half_width())
+        alphas = per_claim_alpha(family_size), per_claim_alpha(self.family)
+        return SeedQuestion(estimate, test.relevant, *alphas, test.test is HypothesisKind.equivalence, bases=self.bases)
 
 
 def plan_confirmation(undecided: Sequence[UndecidedClaim]) -> dict[int, SeedOutlook]:
@@ -83,26 +75,20 @@ def plan_confirmation(undecided: Sequence[UndecidedClaim]) -> dict[int, SeedOutl
     It has the fewest seeds that give each of them a power of `TARGET_POWER`, or else the most. The power of any other
     claim is the one that it would have if it were added.
     """
-    questions = {claim.question for claim in undecided}
     confirmable: list[UndecidedClaim] = []
-    for question in questions:
+    for question in {claim.question for claim in undecided}:
         confirmable += _select_confirmable([claim for claim in undecided if claim.question == question])
     ids = {claim.id for claim in confirmable}
-    family_sizes = {}
-    for claim in undecided:
-        same_question = {other.id for other in confirmable if other.question == claim.question}
-        family_sizes[claim.id] = len(same_question | {claim.id})
-    seeds = next(
-        (
-            num_seeds
-            for num_seeds in NEW_SEED_COUNTS
-            if all(claim.is_worth_confirming(num_seeds, family_sizes[claim.id], TARGET_POWER) for claim in confirmable)
-        ),
-        max(NEW_SEED_COUNTS),
-    )
+    advice = {
+        claim.id: claim.advise(
+            len({claim.id, *(other.id for other in confirmable if other.question == claim.question)})
+        )
+        for claim in undecided
+    }
+    seeds = max((advice[claim_id].seeds or 0 for claim_id in ids), default=0)
     return {
         claim.id: SeedOutlook(
-            tuple(claim.forecast_seeds(num_seeds, family_sizes[claim.id]) for num_seeds in NEW_SEED_COUNTS),
+            advice[claim.id].options,
             claim.weakest[0],
             tuple(sorted({*ids, claim.id})),
             seeds if claim.id in ids else None,
@@ -112,19 +98,15 @@ def plan_confirmation(undecided: Sequence[UndecidedClaim]) -> dict[int, SeedOutl
 
 
 def _select_confirmable(question: Sequence[UndecidedClaim]) -> list[UndecidedClaim]:
-    """The largest set of a question's claims in which each has a power of `MIN_USEFUL_POWER`, after correction for
-    the set.
-    """
+    """The largest set of a question's claims for which new seeds are advised, after correction for the set."""
     for size in range(len(question), 0, -1):
-        candidates = [
-            claim for claim in question if claim.is_worth_confirming(max(NEW_SEED_COUNTS), size, MIN_USEFUL_POWER)
-        ]
-        if len(candidates) >= size:
-            return sorted(candidates, key=lambda claim: -claim.forecast_seeds(max(NEW_SEED_COUNTS), size).chance)[:size]
+        advised = [(advice.options[-1].chance, claim) for claim in question if (advice := claim.advise(size)).seeds]
+        if len(advised) >= size:
+            return [claim for _, claim in sorted(advised, key=lambda pair: -pair[0])[:size]]
     return []
 
 
-def with_outlooks(verdicts: Sequence[ClaimVerdict], advice: CommandAdvisor) -> list[ClaimVerdict]:
+def with_outlooks(verdicts: Sequence[ClaimVerdict], advisor: CommandAdvisor) -> list[ClaimVerdict]:
     """Adds `outlook`, and `more_seeds` where new seeds are worth it. Claims of one sweep share these seeds."""
     by_id = {verdict.claim.id: verdict for verdict in verdicts}
     groups: dict[tuple[int, bool], list[UndecidedClaim]] = {}
@@ -132,29 +114,53 @@ def with_outlooks(verdicts: Sequence[ClaimVerdict], advice: CommandAdvisor) -> l
         if (undecided := _as_undecided_claim(verdict)) is None:
             continue
         if not verdict.is_interim:
-            groups.setdefault((id(advice.find_extendable_sweep(verdict)), verdict.is_about_recipe), []).append(
-                undecided
-            )
+            key = id(advisor.find_extendable_sweep(verdict)), verdict.is_about_recipe
+            groups.setdefault(key, []).append(undecided)
         elif undecided.bases == 1:  # looks count seeds, and a pooled estimate counts seeds times base models
             test, estimate = undecided.weakest
             num_seeds = max(estimate.looks.sizes) - verdict.deciding.n
-            last_look = SeedOutlook(
-                (undecided.forecast_seeds(num_seeds, verdict.family, pooled=True),), test, seeds=num_seeds
-            )
-            by_id[undecided.id] = replace(
-                verdict, outlook=last_look.timed(advice.seconds_per_seed([verdict], whole=True))
-            )
+            last_look = SeedOutlook(undecided.advise(verdict.family, True, [num_seeds]).options, test, seeds=num_seeds)
+            seconds = advisor.seconds_per_seed([verdict], whole=True)
+            by_id[undecided.id] = replace(verdict, outlook=last_look.timed(seconds))
     for group in groups.values():
-        for claim_id, outlook in plan_confirmation(group).items():
-            joint_verdicts = [by_id[other_id] for other_id in outlook.claims]
-            planned = replace(
-                outlook.timed(advice.seconds_per_seed(joint_verdicts)), variants=advice.variants(joint_verdicts)
-            )
-            confirm_commands = (
-                None if outlook.seeds is None else advice.build_confirm_commands(joint_verdicts, outlook.seeds)
-            )
-            by_id[claim_id] = replace(by_id[claim_id], outlook=planned, more_seeds=confirm_commands)
+        by_id |= _advise_added_seeds(group, by_id, advisor) or _advise_confirmation(group, by_id, advisor)
     return list(by_id.values())
+
+
+def _advise_added_seeds(
+    group: Sequence[UndecidedClaim], by_id: Mapping[int, ClaimVerdict], advisor: CommandAdvisor
+) -> dict[int, ClaimVerdict]:
+    """The verdicts with the seeds to add to their sweep; empty if that is not possible, or worth it for no claim."""
+    first = by_id[group[0].id]
+    sweep = advisor.find_extendable_sweep(first)
+    # A confirmation can start from an archive alone.
+    if sweep is None or not can_pool_new_seeds(sweep) or sweep.source.endswith(ARCHIVE_SUFFIX):
+        return {}
+    advice = {claim.id: claim.advise(claim.family, pooled=True) for claim in group}
+    seeds = max(each.seeds or 0 for each in advice.values())
+    if not seeds:
+        return {}
+    seconds, commands = advisor.seconds_per_seed([first], whole=True), advisor.build_more_seeds_commands(sweep, seeds)
+    advised = {}
+    for claim in group:
+        is_worth = advice[claim.id].seeds is not None
+        outlook = SeedOutlook(advice[claim.id].options, claim.weakest[0], seeds=seeds if is_worth else None)
+        advised[claim.id] = replace(
+            by_id[claim.id], outlook=outlook.timed(seconds), more_seeds=commands if is_worth else None
+        )
+    return advised
+
+
+def _advise_confirmation(
+    group: Sequence[UndecidedClaim], by_id: Mapping[int, ClaimVerdict], advisor: CommandAdvisor
+) -> dict[int, ClaimVerdict]:
+    advised = {}
+    for claim_id, outlook in plan_confirmation(group).items():
+        joint = [by_id[other_id] for other_id in outlook.claims]
+        planned = replace(outlook.timed(advisor.seconds_per_seed(joint)), variants=advisor.variants(joint))
+        commands = None if outlook.seeds is None else advisor.build_confirm_commands(joint, outlook.seeds)
+        advised[claim_id] = replace(by_id[claim_id], outlook=planned, more_seeds=commands)
+    return advised
 
 
 def _with_share_margin(finding: ClaimFinding) -> ComparisonRequest:
@@ -206,7 +212,7 @@ def describe_claim_next_step(verdict: ClaimVerdict, ending: str | None = None) -
         return f"Check that the seed changes the runs: their differences do not vary{suffix}" if is_constant else ""
     test = outlook.test
     test_suffix = f" in {test.measured.words} ({test.pair})" if len(verdict.findings) > 1 else ""
-    if not outlook.claims:
+    if verdict.is_interim:
         return f"At the last planned look, {describe_expected_precision(verdict, outlook.options)}{test_suffix}{suffix}"
     forecast_text = f"{describe_expected_precision(verdict, outlook.options)}{test_suffix}."
     if outlook.seeds is None:
@@ -214,6 +220,8 @@ def describe_claim_next_step(verdict: ClaimVerdict, ending: str | None = None) -
             f"{forecast_text} Differences outside the intervals are already "
             f"excluded.{_describe_evaluation_noise(verdict)}"
         )
+    if not outlook.claims:
+        return f"{forecast_text} Add {outlook.seeds} {name_units_to_add(verdict)}{suffix}"
     confirm = (
         f"Confirm {format_claim_ids(outlook.claims)} on {outlook.seeds} new {name_units_to_add(verdict)} of "
         f"{join_with_conjunction(outlook.variants)}"
@@ -229,9 +237,9 @@ def describe_expected_precision(verdict: ClaimVerdict, options: Sequence[SeedFor
 
 
 def format_forecast_cell(verdict: ClaimVerdict) -> str:
-    """``± 7.0, ± 3.5, ± 2.0 points``, in the order of `NEW_SEED_COUNTS`; a dash for a claim without a confirmation."""
+    """``± 7.0, ± 3.5, ± 2.0 points``, in the order of `NEW_SEED_COUNTS`; a dash for a claim without these options."""
     outlook = verdict.outlook
-    return ", ".join(_format_half_widths(outlook, outlook.options)) if outlook and outlook.claims else "-"
+    return ", ".join(_format_half_widths(outlook, outlook.options)) if outlook and not verdict.is_interim else "-"
 
 
 def _format_half_widths(outlook: SeedOutlook, options: Sequence[SeedForecast]) -> list[str]:

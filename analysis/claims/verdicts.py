@@ -128,7 +128,7 @@ class SeedOutlook:
 
     options: what each number of new seeds gives for `test`, the claim's test with the least power.
     claims: the ids of the claims that the new seeds test together, including this one. Empty if the new seeds are
-    pooled with the old ones, at the last planned look.
+    pooled with the old ones.
     seeds: the advised number of new seeds; None if no option is worth it. variants: those that must be trained.
     """
 
@@ -137,6 +137,11 @@ class SeedOutlook:
     claims: tuple[int, ...] = ()
     seeds: int | None = None
     variants: tuple[str, ...] = ()
+
+    @property
+    def adds_seeds(self) -> bool:
+        """Whether it advises seeds that are tested together with the old ones."""
+        return self.seeds is not None and not self.claims
 
     def timed(self, seconds: float) -> SeedOutlook:
         """With the time of each option. seconds: for one seed; 0 if unknown."""

@@ -3,28 +3,38 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import partial
 
 import numpy as np
 
 from minrl.analysis.compare.best_value_notes import advise_wider_axes
-from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.comparisons import Comparisons, select_best_runs
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.estimator import ComparisonMethod, is_interim_look
 from minrl.analysis.compare.more_seeds import (
+    MIN_USEFUL_POWER,
+    SeedAdvice,
     SeedForecast,
-    describe_largest_forecast,
-    design_follow_up,
-    forecast_new_seeds,
-    narrows_interval,
+    SeedQuestion,
+    advise_seeds,
+    can_pool_new_seeds,
+    choose_next_seeds,
+    describe_seed_forecasts,
+    format_plus_minus,
+    has_variance_estimate,
 )
-from minrl.analysis.compare.percentage_points import percentage_point_size
+from minrl.analysis.compare.percentage_points import format_in_points, get_display_unit, percentage_point_size
 from minrl.analysis.compare.ranking import AdjustedDifference
+from minrl.analysis.compare.selection import select_compared_runs
+from minrl.analysis.measures.cost import estimate_training_seconds
 from minrl.analysis.measures.statuses import FAILED_STATUSES, PENDING_STATUSES
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.searches import list_searches
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
-from minrl.analysis.statistics.means import MIN_UNITS
+from minrl.analysis.statistics.means import ALPHA, MIN_UNITS, as_float
 from minrl.core.values import pluralize
 
-TEST_SEPARATELY = "Test them alone, with --only-seeds."
+DEFAULT_EFFECT_POINTS = 2  # without a margin, the power for an accuracy is that at this difference
 
 
 class NextStepKind(StrEnum):
@@ -32,7 +42,7 @@ class NextStepKind(StrEnum):
 
     finish: planned runs are left. extend: a best value is at the edge of its axis.
     inspect: runs have failed or collapsed. evaluate: a condition fails.
-    repeat: there are too few runs for a test. new_seeds: ten would add precision. stop: they would add too little.
+    repeat: there are too few runs for a test. new_seeds: more would add precision. stop: they would add too little.
     """
 
     finish = "finish"
@@ -51,10 +61,46 @@ class NextStep:
     chances: tuple[SeedForecast, ...] = ()
 
 
-def suggest_next_step(ranked: AdjustedDifference, seconds: float | None = None) -> NextStep | None:
-    """What would decide this difference; None if it is decided, or cannot be compared. seconds: as in
-    `forecast_new_seeds`.
+@dataclass(frozen=True)
+class SeedSupply:
+    """How a comparison gets more seeds.
+
+    seconds: the time of one; None if it is not known. sweep: the one to add them to, if its seeds can be kept.
     """
+
+    seconds: float | None = None
+    sweep: Runs | None = None
+
+
+UNKNOWN_SUPPLY = SeedSupply()
+
+
+def find_seed_supply(comparisons: Comparisons, difference: PairedDifference) -> SeedSupply:
+    """A sweep trains an added seed for all of its variants. Seeds that are tested alone need only the compared ones."""
+    trained = [name for side in difference.sides for name in side if name != UNTRAINED_VARIANT]
+    sources = [source for source in comparisons.sources if not set(trained).isdisjoint(source.variants)]
+    if difference.is_tested and len(sources) == 1 and can_pool_new_seeds(sweep := sources[0]):
+        return SeedSupply(sweep.cached(SeedSupply, partial(_time_sweep, sweep)) or None, sweep)
+    seconds = [
+        comparisons.runs.cached((SeedSupply, name), partial(_time_variant, comparisons, name)) for name in trained
+    ]
+    return SeedSupply(sum(seconds) if all(seconds) else None)
+
+
+def _time_sweep(sweep: Runs) -> float:
+    """A search trains an added seed only at the best values."""
+    among = select_best_runs(sweep).read_column("run_id") if list_searches(sweep) else ()
+    return estimate_training_seconds(sweep, None, among)
+
+
+def _time_variant(comparisons: Comparisons, variant: str) -> float:
+    source = next((source for source in comparisons.sources if variant in source.variants), None)
+    run_ids = select_compared_runs(comparisons.runs, [variant], ()).run_ids
+    return 0.0 if source is None else estimate_training_seconds(source, [variant], run_ids)
+
+
+def suggest_next_step(ranked: AdjustedDifference, supply: SeedSupply = UNKNOWN_SUPPLY) -> NextStep | None:
+    """What would decide this difference; None if it is decided, or cannot be compared."""
     difference = ranked.difference
     of, against = difference.names
     if any(run.condition in PENDING_STATUSES for run in difference.accounts):
@@ -71,22 +117,66 @@ def suggest_next_step(ranked: AdjustedDifference, seconds: float | None = None) 
         )
     if ranked.is_in_doubt and (doubt := difference.doubt) is not None:
         return NextStep(NextStepKind.inspect, f"the difference of {of} depends on {doubt}: {doubt.remedy}.")
-    if difference.is_tested and is_interim_look(difference.estimate, difference.n):
+    return suggest_more_runs(difference, supply)
+
+
+def suggest_more_runs(
+    difference: PairedDifference, supply: SeedSupply, margin: float | None = None, alpha: float = ALPHA / 2
+) -> NextStep:
+    """The runs to add to an undecided comparison, or that it is time to stop.
+
+    margin: that of a requirement. alpha: the level of its one-sided test.
+    """
+    estimate, of = difference.estimate, difference.names[0]
+    if estimate is not None and difference.is_tested and is_interim_look(estimate, difference.n):
         return NextStep(NextStepKind.finish, "continue the sweep to its next planned look.")
-    forecasts = forecast_new_seeds(difference, seconds)
+    advice = advise_on_difference(difference, supply, margin, alpha)
     if not difference.is_tested:
-        return NextStep(NextStepKind.repeat, describe_needed_repeats(difference), forecasts)
-    if not forecasts:
+        return NextStep(NextStepKind.repeat, _describe_needed_repeats(difference), advice.options if advice else ())
+    if advice is None and margin is not None:
+        return NextStep(NextStepKind.repeat, "the differences are all equal, so a decision needs 5 seeds and a margin.")
+    if advice is None:
         return NextStep(NextStepKind.inspect, f"check that the seed changes the runs of {of}: they do not vary.")
-    if percentage_point_size(difference) is not None and 2 * difference.half_width <= forecasts[-1].difference:
-        return NextStep(NextStepKind.stop, f"report the interval of {of}: it is already narrow.", forecasts)
-    if narrows_interval(design_follow_up(difference.estimate, forecasts[-1].seeds), difference.estimate):
-        sides = {difference.of: of, difference.against: against}
-        trained = [name for side, name in sides.items() if side != UNTRAINED_VARIANT]
-        sentence = describe_largest_forecast(difference, forecasts, f"new seeds of {' and '.join(trained)}")
-        return NextStep(NextStepKind.new_seeds, f"{sentence}. {TEST_SEPARATELY}", forecasts)
-    sentence = describe_largest_forecast(difference, forecasts, "new seeds")
-    return NextStep(NextStepKind.stop, f"report the interval of {of}: {sentence}.", forecasts)
+    shown = advice.shown
+    if margin is None and percentage_point_size(difference) and 2 * difference.half_width <= shown.difference:
+        return NextStep(NextStepKind.stop, f"report the interval of {of}: it is already narrow.", advice.options)
+    if advice.seeds is None:
+        limit = ", too wide for this margin" if margin is not None and shown.chance < MIN_USEFUL_POWER else ""
+        text = f"report the interval of {of}: {_describe_forecast(difference, shown)}{limit}."
+        return NextStep(NextStepKind.stop, text, advice.options)
+    if supply.sweep is not None:
+        seeds = choose_next_seeds(supply.sweep, advice.seeds)
+        text = f"{_describe_forecast(difference, shown)}. Run the sweep with --add-seeds {seeds[0]}-{seeds[-1]}."
+    else:
+        sides = zip((difference.of, difference.against), difference.names, strict=True)
+        trained = " and ".join(name for side, name in sides if side != UNTRAINED_VARIANT)
+        text = f"{_describe_forecast(difference, shown, f' of {trained}')}. Test them alone, with --only-seeds."
+    return NextStep(NextStepKind.new_seeds, text, advice.options)
+
+
+def advise_on_difference(
+    difference: PairedDifference,
+    supply: SeedSupply = UNKNOWN_SUPPLY,
+    margin: float | None = None,
+    alpha: float = ALPHA / 2,
+) -> SeedAdvice | None:
+    """`advise_seeds` for a difference; None if its spread is not known.
+
+    The power is computed at the difference `margin`. Without one, it is `DEFAULT_EFFECT_POINTS` for an accuracy, and
+    otherwise the standard deviation of a pair's difference. Any narrower interval is then worth its seeds.
+    """
+    estimate, point_size = difference.estimate, percentage_point_size(difference)
+    if estimate is None or not has_variance_estimate(estimate):
+        return None
+    size = abs(margin or 0) or (as_float(estimate.sd) if point_size is None else DEFAULT_EFFECT_POINTS * point_size)
+    question = SeedQuestion(estimate, size, alpha, min_power=0.0 if margin is None else MIN_USEFUL_POWER)
+    return advise_seeds(question, supply.sweep is not None, supply.seconds)
+
+
+def _describe_forecast(difference: PairedDifference, option: SeedForecast, of_variants: str = "") -> str:
+    formatted = format_in_points(difference, option.half_width, "")
+    width = format_plus_minus(option.half_width, formatted, get_display_unit(difference))
+    return describe_seed_forecasts([option], [width], f"{'more' if option.pooled else 'new'} seeds{of_variants}")
 
 
 def _format_failed_variants(difference: PairedDifference) -> str:
@@ -94,7 +184,7 @@ def _format_failed_variants(difference: PairedDifference) -> str:
     return " and ".join(difference.display_names.name_variants(dict.fromkeys(variants)))
 
 
-def describe_needed_repeats(difference: PairedDifference) -> str:
+def _describe_needed_repeats(difference: PairedDifference) -> str:
     """A sentence on which runs to add to a comparison that has too few for a test."""
     num_runs, num_baseline_runs = difference.counts
     of, against = difference.names
@@ -117,7 +207,7 @@ def choose_most_urgent_step(comparisons: Comparisons, ranked: Sequence[AdjustedD
     steps = []
     for result in ranked:
         difference = result.difference
-        step = suggest_next_step(result, comparisons.seconds_per_seed(*difference.sides[0], *difference.sides[1]))
+        step = suggest_next_step(result, find_seed_supply(comparisons, difference))
         if step and (not result.is_control or step.action is NextStepKind.finish):
             gain = np.nan_to_num(difference.effect) * (difference.direction or 1)
             steps.append(((list(NextStepKind).index(step.action), -gain), step))

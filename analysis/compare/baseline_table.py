@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 from math import nan
 from statistics import fmean
@@ -30,7 +30,7 @@ from minrl.analysis.compare.ranking import (
     rank_at_primary_endpoints,
     rank_variants,
 )
-from minrl.analysis.compare.result_table import NOT_COMPARED, ResultCell, describe_difference
+from minrl.analysis.compare.result_table import ResultCell, describe_difference
 from minrl.analysis.measures import headlines
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.budget import describe_budget, metric_supports_budget
@@ -40,7 +40,6 @@ from minrl.analysis.measures.named_evaluations import EvaluationColumn, list_eva
 from minrl.analysis.measures.outcomes import is_averaged_weights_key
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, drafts
-from minrl.core.text_table import TextTable
 
 LATE_MEAN = "mean over the last quarter of the steps"
 LATE_NOTE = f"Late: {LATE_MEAN}."
@@ -141,12 +140,12 @@ def compare_with_baseline(
         comparisons = comparisons.with_options(names_metric=False)
     headline_names = set(
         map(
-            comparisons.resolve_endpoint,
+            comparisons.endpoints.resolve,
             endpoints[:1] if endpoints else headlines.choose_headline_endpoints(comparisons.runs),
         )
     )
     names = dict.fromkeys(
-        map(comparisons.resolve_endpoint, endpoints or choose_default_endpoints(comparisons.runs, comparisons.budget))
+        map(comparisons.endpoints.resolve, endpoints or choose_default_endpoints(comparisons.runs, comparisons.budget))
     )
     primary_rankings = {} if endpoints else rank_at_primary_endpoints(comparisons, against, of)
     columns = []
@@ -346,44 +345,3 @@ def _summarize_cell_issues(difference: PairedDifference, column: EndpointColumn,
     words = describe_endpoint(difference)
     other_endpoint = f"by {words}" if difference.n and words != column.words else ""
     return ", ".join(filter(None, (difference.mark_without(stated), other_endpoint)))
-
-
-def format_difference_rows(
-    columns: Sequence[EndpointColumn], names: Mapping[str, str]
-) -> tuple[list[str], list[list[str]]]:
-    """The header and the rows of a table as text. Each row begins with the name of a variant from `names`.
-
-    Rows are in the order of the first column. A dash means that a variant has no pair of runs. If any variant has
-    `summarize_row_issues`, they are the last column.
-    """
-    first = columns[0].ranked[0].difference
-    headings = [column.words if column.is_ratio else column.numbers.add_unit(column.words) for column in columns]
-    head = [f"minus {names[first.against]}{first.budget.at_equal}", *headings]
-    rows = {first.against: [column.numbers.mean(column.level) or NOT_COMPARED for column in columns]}
-    for column in columns:
-        for result in column.ranked:
-            text = column.describe_cell(result).text
-            rows.setdefault(result.difference.of, []).append(text if result.is_clear else f"{text}  ")
-    marked = summarize_row_issues(columns)
-    if first.budget is not XAxis.step and first.against not in marked:  # the baseline's level differs by pair
-        del rows[first.against]
-    if marked:
-        head.append(RUN_ISSUES_HEADING)
-        for variant, row in rows.items():
-            row.append(marked.get(variant, ""))
-    return head, [[names[variant], *row] for variant, row in rows.items()]
-
-
-def build_difference_tables(columns: Sequence[EndpointColumn], names: Mapping[str, str], most: int) -> list[TextTable]:
-    """Splits the table of differences into tables with the same rows and up to `most` endpoints each."""
-    order = [result.difference.of for result in columns[0].ranked]
-    tables = []
-    for start in range(0, len(columns), most):
-        part = [_sort_column(column, order) for column in columns[start : start + most]]
-        tables.append(TextTable(*format_difference_rows(part, names), align=f"l{'r' * len(part)}l"))
-    return tables
-
-
-def _sort_column(column: EndpointColumn, variants: Sequence[str]) -> EndpointColumn:
-    ranked = sorted(column.ranked, key=lambda result: variants.index(result.difference.of))
-    return replace(column, ranked=ranked)

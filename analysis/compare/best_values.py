@@ -118,7 +118,9 @@ def _choose_cell(
     best = find_best_cell(dict(zip(cells, gains.tolist(), strict=True)), list_tried_values(cells))
     removed = find_removed_values(runs, [run for run, cell in selected.items() if cell == best], axes)
     # A value that is out because of a fault has not lost by chance.
-    others = [measured[cell] for cell in cells if cell != best and faults.get(cell) is None]
+    states = dict(zip(runs.read_column("run_id"), runs.read_column("state"), strict=True))
+    diverged = {cell for run, cell in selected.items() if states[run.run_id] == "diverged"}
+    others = [measured[cell] for cell in cells if cell != best and faults.get(cell) is None and cell not in diverged]
     excluded = [cell for cell, gain in zip(cells, gains, strict=True) if cell != best and gain == -np.inf]
     trailing = [measured[cell] for cell in excluded if cell in faults and faults[cell] is None]
     unfinished = [measured[cell] for cell in excluded if cell not in faults and measured[cell]]

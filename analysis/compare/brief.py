@@ -52,7 +52,7 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import drafts
 from minrl.analysis.runs.slices import describe_averaged_axes
 from minrl.analysis.runs.tuning import describe_tuned_settings
-from minrl.analysis.statistics.means import MIN_UNITS
+from minrl.analysis.statistics.means import ALPHA, MIN_UNITS
 from minrl.core.errors import ConfigError
 from minrl.core.text_table import align_columns
 from minrl.core.values import join_truncated, pluralize
@@ -146,7 +146,7 @@ def describe_means(comparisons: Comparisons, answer: str = "") -> Brief:
     if not endpoints:
         return Brief(answer, rows)
     main = describe_mean_column(comparisons, endpoints[0], "main")
-    side = describe_side_columns(comparisons, main, comparisons.get_endpoint_definition(main.endpoint), [])
+    side = describe_side_columns(comparisons, main, comparisons.endpoints.define(main.endpoint), [])
     evaluations = [
         name_evaluation_column(describe_mean_column(comparisons, evaluation.endpoint, "evaluation"), evaluation)
         for evaluation in list_evaluation_columns(comparisons.runs)
@@ -155,7 +155,7 @@ def describe_means(comparisons: Comparisons, answer: str = "") -> Brief:
     others = [
         describe_mean_column(comparisons, endpoint, _choose_role(endpoint))
         for endpoint in endpoints[1:]
-        if comparisons.resolve_endpoint(endpoint) not in described
+        if comparisons.endpoints.resolve(endpoint) not in described
     ]
     notes = dict.fromkeys(note for column in evaluations for note in column.notes)
     caveats = [*notes, *_list_unanswered(comparisons, [main, *evaluations], None)]
@@ -166,17 +166,20 @@ def _choose_role(endpoint: str) -> ColumnRole:
     return "training" if endpoint in TRAINING_HEADINGS else "other"
 
 
-def build_brief(comparisons: Comparisons, columns: Sequence[EndpointColumn], are_named: bool = False) -> Brief:
+def build_brief(
+    comparisons: Comparisons, columns: Sequence[EndpointColumn], are_named: bool = False, hides_draft: bool = True
+) -> Brief:
     """Summarises the table `columns`. Each headline gets a table, and the usual other measures share one.
 
     Significant differences in further metrics get one line.
 
     are_named: the user has chosen the columns, so each gets a table.
+    hides_draft: files that allow several readings get only their open questions, and untested differences.
     """
     main = [column for column in columns if column.is_headline] or [columns[0]]
     ranked = [result for column in main for result in column.ranked]
     requested_columns = columns[1:] if are_named else []
-    if drafts.list_open_questions([comparisons.runs], are_named):
+    if hides_draft and drafts.list_open_questions([comparisons.runs], are_named):
         return _build_draft_brief(comparisons, [main[0], *requested_columns])
     shown = [*main, *requested_columns]
     obstacle = _find_blocked_comparison(_find_deciding_column(main)) if columns[0].is_headline else None
@@ -195,6 +198,7 @@ def build_brief(comparisons: Comparisons, columns: Sequence[EndpointColumn], are
     others = [column for column in columns if column.endpoint not in endpoints]
     remarks = [
         *caveats,
+        _explain_unclear_intervals(main),
         _describe_other_lengths(main),
         token_caveat,
         _explain_missing_token_test(comparisons, main[0]),
@@ -430,6 +434,29 @@ def _list_caveats(main: Sequence[EndpointColumn], stated_reason: str | None) -> 
             yield f"{join_truncated(list(rows), _MAX_NAMED)}: {note}."
     if any(map(_has_unpaired_seeds, differences)):
         yield "--unpaired also uses the runs without a partner."
+
+
+def _explain_unclear_intervals(main: Sequence[EndpointColumn]) -> str | None:
+    """Why rows are unclear, although their intervals exclude 0."""
+    unclear = [
+        result
+        for column in main
+        for result in column.ranked
+        if result.difference.is_tested and not (result.is_clear or result.is_in_doubt or result.difference.ratio)
+        if result.difference.low > 0 or result.difference.high < 0
+    ]
+    if not unclear:
+        return None
+    first = min(unclear, key=lambda result: result.p)
+    if first.difference.p < ALPHA:
+        cause = f"the correction for {first.num_tests} comparisons"
+    elif any(note.kind is NoteKind.earlier_looks for note in first.difference.notes):
+        cause = "the correction for earlier tests"
+    else:
+        return None
+    names = _format_variant_names(list({result.difference.of: result.difference for result in unclear}.values()))
+    limit = "" if len(unclear) == 1 else "at least "
+    return f"Unclear although the interval excludes 0: {names}. After {cause}, p is {limit}{first.p:.2g}."
 
 
 def _list_unanswered(comparisons: Comparisons, columns: Sequence[ResultColumn], against: str | None) -> list[str]:

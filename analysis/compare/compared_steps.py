@@ -96,8 +96,11 @@ def _advise_more_evaluations(compared: ComparedSides, end_steps: Mapping[str, fl
     """
     variant_by_run = {str(run.run_id): run.variant for run in compared.selection.runs}
     earliest_run = min(end_steps, key=end_steps.__getitem__)
-    step, at_equal = end_steps[earliest_run], compared.request.compared_at.at_equal
-    reason = f"{variant_by_run[earliest_run]} is compared{at_equal} near step {step:.0f}, between distant evaluations"
+    step, spent = end_steps[earliest_run], compared.request.compared_at.label
+    reason = (
+        f"{variant_by_run[earliest_run]} reaches the shared budget of {spent} at step {step:.0f}, "
+        "and has too few evaluations up to there"
+    )
     every = max(1, int(step / 4))
     variants = sorted({variant_by_run[run] for run in end_steps})
     if every > MAX_EVALUATION_GAP * step:

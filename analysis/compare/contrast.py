@@ -78,7 +78,7 @@ def compare_at_all_endpoints(comparisons: Comparisons, of: str, against: str) ->
         else headlines.choose_table_endpoints(runs)
     )
     headline_names = [
-        END_SCORE if name == STEADY_SCORE and comparisons.resolve_endpoint(name) != "averaged_score" else name
+        END_SCORE if name == STEADY_SCORE and comparisons.endpoints.resolve(name) != "averaged_score" else name
         for name in headline_names
     ]
     evaluations = list_evaluation_columns(runs) if comparisons.budget is XAxis.step else []
@@ -118,9 +118,15 @@ def summarize_contrast(by_endpoint: Mapping[str, PairedDifference]) -> str:
     """Summarises `compare_at_all_endpoints`: the answer, and which other late endpoints clearly differ."""
     name, headline = next(iter(by_endpoint.items()))
     column = EndpointColumn(name, nan, apply_holm_correction([headline]), is_headline=True)
-    sentences = [describe_answer([column], names_endpoint=True)]
+    return " ".join([describe_answer([column], names_endpoint=True), *describe_other_endpoints(by_endpoint)])
+
+
+def describe_other_endpoints(by_endpoint: Mapping[str, PairedDifference]) -> list[str]:
+    """Sentences on what a tested headline does not show: its sign by base model, and the late endpoints that differ."""
+    name, headline = next(iter(by_endpoint.items()))
     if not headline.is_tested:
-        return sentences[0]
+        return []
+    sentences = []
     if headline.method is ComparisonMethod.paired and len({mean > 0 for mean in headline.by_base.values()}) > 1:
         sentences.append("The base models disagree in sign.")
     changes = [
@@ -130,7 +136,7 @@ def summarize_contrast(by_endpoint: Mapping[str, PairedDifference]) -> str:
     ]
     if changes:
         sentences.append(f"With {headline.names[0]}, {run_usage.join_with_conjunction(changes)}.")
-    return " ".join(sentences)
+    return sentences
 
 
 def build_settings_table(keys: Sequence[SettingDifference], of: str, against: str) -> TextTable:

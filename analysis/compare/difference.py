@@ -1,4 +1,4 @@
-"""The last step of a comparison: estimates the mean difference, as all tables, figures and Python users get it."""
+"""The result of a comparison, as all tables, figures and Python users get it."""
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -9,6 +9,7 @@ from typing import NamedTuple
 import pandas as pd
 
 from minrl.analysis.compare import run_usage
+from minrl.analysis.compare.comparing import Comparison
 from minrl.analysis.compare.conditions import Condition, merge_failed_conditions
 from minrl.analysis.compare.cost_ratio import CostRatio
 from minrl.analysis.compare.estimator import ComparisonMethod, Doubt, find_main_doubt, two_sided_p_value
@@ -355,17 +356,10 @@ def fallback_interval_kind(difference: PairedDifference) -> str:
     return "repeats" if isfinite(difference.repeat_range) else ""
 
 
-def estimate_difference(
-    of: Sequence[str],
-    against: Sequence[str],
-    endpoint: Endpoint,
-    budget: XAxis,
-    values: UnitDifferences,
-    looks: PlannedLooks,
-    scale: float = 1.0,
-) -> PairedDifference:
-    """The estimate from the units' differences. Without any, the effect is NaN, and `untested` has the reason."""
-    estimated = values.estimate(looks) if len(values.values) else None
+def build_difference(comparison: Comparison, endpoint: Endpoint, scale: float = 1.0) -> PairedDifference:
+    """The two-sided test of a comparison. Without a unit, the effect is NaN, and `untested` has the reason."""
+    of, against, budget = comparison.request.of, comparison.request.against, comparison.request.budget
+    values, estimated, looks = comparison.values, comparison.estimate, comparison.looks
     log_ratio = _estimate_log_ratio(endpoint, values, estimated, looks)
     failure = values.failure
 
@@ -380,10 +374,7 @@ def estimate_difference(
     else:
         repeat_range, repeated = _compute_repeat_range(of, against, values, estimated)
 
-    without_collapsed = None
-    if values.without is not None:
-        without_collapsed = estimate_difference(of, against, endpoint, budget, values.without, looks, scale)
-
+    rest = comparison.without_collapsed
     return PairedDifference(
         of=format_side_name(of),
         against=format_side_name(against),
@@ -417,7 +408,7 @@ def estimate_difference(
         units=_make_unit_table(tuple(values.bases), tuple(values.seeds)).assign(difference=values.values),
         left_out=(*values.lost, *run_usage.describe_sparse_runs(values.accounts)),
         notes=(*_collect_notes([*of, *against], values), *_note_further_doubts([*of, *against], test)),
-        without_collapsed=without_collapsed,
+        without_collapsed=None if rest is None else build_difference(rest, endpoint, scale),
         accounts=values.accounts,
         by_run=values.by_run,
     )

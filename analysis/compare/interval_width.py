@@ -2,11 +2,14 @@
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 from statistics import median
 
 import numpy as np
 
+from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.unit_differences import UnitDifferences
+from minrl.analysis.measures.end_scores import STEADY_SCORE
 from minrl.analysis.measures.evaluations import (
     EVALUATION_FOLDERS,
     EvaluationReader,
@@ -14,6 +17,7 @@ from minrl.analysis.measures.evaluations import (
     RecordedEvaluations,
     compute_problem_differences,
 )
+from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
 from minrl.analysis.runs.evaluations import list_evaluation_names
@@ -148,3 +152,20 @@ class WidthAnalyzer:
         if sources and all(name in list_evaluation_names(source) for source in sources):
             return f"their evaluation {name}"
         return " and ".join(f"`minrl reevaluate {source.sweep}`" for source in sources)
+
+
+def describe_evaluation_noise(comparisons: Comparisons, of: Collection[str], against: str) -> str | None:
+    """How much a more precise evaluation would narrow the intervals of held-out accuracy.
+
+    of: the variants that are compared with `against`. None if it would help little, or if the evaluations are not
+    recorded.
+    """
+    if comparisons.budget is not XAxis.step:
+        return None
+    widths = WidthAnalyzer(comparisons.sources)
+    answers = [comparisons.ask(variant, against, STEADY_SCORE) for variant in of]
+    for endpoint, group in groupby(answers, lambda answer: answer.request.endpoint):
+        widths.read(endpoint, [answer.values for answer in group])
+    return widths.advice(
+        [widths.decompose(answer.request.endpoint, answer.values) for answer in answers], [*of, against]
+    )

@@ -8,7 +8,7 @@ from math import isfinite
 from typing import Any
 
 from minrl.analysis.compare.ablation import PartEffect, measure_ablation
-from minrl.analysis.compare.advice import NextStep, choose_most_urgent_step, suggest_next_step
+from minrl.analysis.compare.advice import NextStep, choose_most_urgent_step, find_seed_supply, suggest_next_step
 from minrl.analysis.compare.baseline_table import EndpointColumn
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference
@@ -32,9 +32,7 @@ def build_table_record(
     entries = []
     for column in columns:
         for result in column.ranked:
-            step = suggest_next_step(
-                result, comparisons.seconds_per_seed(*result.difference.sides[0], *result.difference.sides[1])
-            )
+            step = suggest_next_step(result, find_seed_supply(comparisons, result.difference))
             heading = {
                 "verdict": _name_difference_verdict(result),
                 "metric": result.difference.metric,

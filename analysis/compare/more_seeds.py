@@ -1,10 +1,10 @@
-"""What new seeds would give: the width of their interval, and their power at a stated difference.
+"""How many more seeds a question needs: `advise_seeds`, for comparisons, claims and the gate.
 
-Both come from the observed spread alone. A forecast from the observed difference rewards luck: among equal variants,
-the one that leads looks promising, although new seeds show a difference in only 5% of such studies.
+Its forecasts come from the observed spread alone. A forecast from the observed difference rewards luck: among equal
+variants, the one that leads looks promising, although new seeds show a difference in only 5% of such studies.
 
-New seeds are tested on their own. The old runs then only choose what to test, and the new test keeps its error rate.
-They are pooled with the old ones only if the looks were planned.
+New seeds join the old ones if minrl can correct p for the second look. Otherwise they are tested on their own: the old
+runs then only choose what to test, and the new test keeps its error rate.
 """
 
 from collections.abc import Sequence
@@ -13,21 +13,20 @@ from math import exp, lgamma, sqrt
 
 from scipy.special import stdtrit
 
-from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference
-from minrl.analysis.compare.percentage_points import format_in_points, get_display_unit, percentage_point_size
+from minrl.analysis.compare.difference import PLUS_MINUS
+from minrl.analysis.compare.estimator import is_interim_look
 from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.measures.endpoints import LOG_RATIO
+from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.looks import ONE_LOOK, PlannedLooks
 from minrl.analysis.statistics.means import ALPHA, MIN_UNITS, MeanEstimate, as_float
-from minrl.analysis.statistics.power import equivalence_test_power, t_test_power
+from minrl.analysis.statistics.power import TARGET_POWER, equivalence_test_power, t_test_power
 from minrl.core.durations import format_rough_duration
+from minrl.records.plan import EMPTY_PLAN
 
 NEW_SEED_COUNTS = (3, 5, 10)  # the numbers of new seeds that minrl considers
 MIN_USEFUL_POWER = 0.5  # new seeds are advised only if they have at least this power
 MAX_WIDTH_RATIO = 0.8  # they must also shrink the interval to this share; otherwise they are only a second try
-DEFAULT_EFFECT_POINTS = (
-    2  # without a margin, the power for an accuracy is calculated at a difference of this many points
-)
 
 
 @dataclass(frozen=True)
@@ -35,7 +34,7 @@ class SeedForecast:
     """What this many new seeds of both sides would give. The fields are keys of `minrl compare --json`.
 
     chance: their power if the truth is `difference` away from the tested limit. seconds: None if not known.
-    half_width: the expected half of their 95% interval.
+    half_width: the expected half of the 95% interval. pooled: they are tested together with the present seeds.
     """
 
     seeds: int
@@ -43,15 +42,52 @@ class SeedForecast:
     seconds: float | None
     difference: float
     half_width: float
+    pooled: bool = False
+
+
+@dataclass(frozen=True)
+class SeedQuestion:
+    """What more seeds must show about an estimate that `has_variance_estimate`.
+
+    difference: how far the truth is from the tested limit; for equivalence, the margin.
+    alpha: the level of the one-sided test. alpha_now: that of the present test, if it is another.
+    min_power: with less, the seeds are not worth it. bases: how many base models each seed is trained on.
+    """
+
+    estimate: MeanEstimate
+    difference: float
+    alpha: float = ALPHA / 2
+    alpha_now: float | None = None
+    is_equivalence: bool = False
+    min_power: float = MIN_USEFUL_POWER
+    bases: int = 1
+
+
+@dataclass(frozen=True)
+class SeedAdvice:
+    """options: a forecast for each number of new seeds. seeds: the advised number; None if none is worth it."""
+
+    options: tuple[SeedForecast, ...]
+    seeds: int | None
+
+    @property
+    def shown(self) -> SeedForecast:
+        """The advised option, or else the one with the most seeds."""
+        return next((option for option in self.options if option.seeds == self.seeds), self.options[-1])
 
 
 @dataclass(frozen=True)
 class StudyDesign:
-    """A planned study: its true standard error, its degrees of freedom, and its looks."""
+    """A planned study: its true standard error, its degrees of freedom, and its planned looks.
+
+    num_tests: those at unplanned looks, including its own. The power assumes Bonferroni's correction for them, which
+    is slightly stricter than the real one.
+    """
 
     se: float
     df: float
     looks: PlannedLooks = ONE_LOOK
+    num_tests: int = 1
 
     def half_width(self, alpha: float = ALPHA / 2) -> float:
         """The expected half width of the interval that misses on each side with probability `alpha`."""
@@ -59,7 +95,7 @@ class StudyDesign:
 
     def power(self, difference: float, alpha: float, is_equivalence: bool = False) -> float:
         """The power of a one-sided test at this true difference. For equivalence it is the margin; the truth is 0."""
-        n, alpha = round(self.df) + 1, self.looks.nominal_alpha(alpha)
+        n, alpha = round(self.df) + 1, self.looks.nominal_alpha(alpha) / self.num_tests
         sd = self.se * sqrt(n)
         return (
             equivalence_test_power(0.0, sd, difference, n, alpha)
@@ -81,53 +117,45 @@ def has_variance_estimate(estimate: MeanEstimate) -> bool:
 def design_follow_up(estimate: MeanEstimate, num_seeds: int, pooled: bool = False, bases: int = 1) -> StudyDesign:
     """Plans a study of `num_seeds` new seeds that vary like those of `estimate`, each on `bases` base models.
 
-    pooled: they are tested together with the old ones, at a planned look.
+    pooled: they are tested together with the old ones.
     """
-    sd = as_float(estimate.sd) / _sd_bias_factor(estimate.df)
-    if pooled:
-        return StudyDesign(sd / sqrt(estimate.n + num_seeds * bases), estimate.df + num_seeds * bases, estimate.looks)
-    return StudyDesign(sd / sqrt(num_seeds * bases), (num_seeds - 1) * bases)
+    sd, looks, added = as_float(estimate.sd) / _sd_bias_factor(estimate.df), estimate.looks, num_seeds * bases
+    if not pooled:
+        return StudyDesign(sd / sqrt(added), added - bases)
+    num_looks = 1 if is_interim_look(estimate, estimate.n) else 1 + max(1, len(looks.taken))
+    return StudyDesign(sd / sqrt(estimate.n + added), estimate.df + added, looks, num_looks * looks.num_lengths)
 
 
-def narrows_interval(
-    follow_up: StudyDesign, estimate: MeanEstimate, alpha: float = ALPHA / 2, alpha_now: float = ALPHA / 2
-) -> bool:
-    """Whether the new interval is clearly narrower than the present one, each at the level of its own test."""
-    return follow_up.half_width(alpha) <= MAX_WIDTH_RATIO * as_float(
-        estimate.interval(1 - 2 * alpha_now)[1] - estimate.mean
-    )
+def advise_seeds(
+    question: SeedQuestion, pooled: bool, seconds: float | None = None, counts: Sequence[int] = NEW_SEED_COUNTS
+) -> SeedAdvice:
+    """The fewest new seeds that have `TARGET_POWER`, or else the most. They must clearly narrow the interval.
 
-
-def forecast_new_seeds(
-    difference: PairedDifference,
-    seconds: float | None,
-    margin: float = 0.0,
-    alpha: float = ALPHA / 2,
-    pooled: bool = False,
-) -> tuple[SeedForecast, ...]:
-    """Forecasts power and interval width for each of `NEW_SEED_COUNTS`; empty if the spread is not known.
-
-    seconds: for one seed of both sides. alpha: the level of the one-sided test.
-    The power is computed at the difference `margin`. Without one, it is `DEFAULT_EFFECT_POINTS` for an accuracy, and
-    otherwise the standard deviation of a pair's difference.
+    pooled: they are tested together with the present seeds. seconds: the time of one seed.
     """
-    if difference.estimate is None or not has_variance_estimate(difference.estimate):
-        return ()
-    point_size = percentage_point_size(difference)
-    effect_size = abs(margin) or (
-        as_float(difference.estimate.sd) if point_size is None else DEFAULT_EFFECT_POINTS * point_size
-    )
-    designs = {num_seeds: design_follow_up(difference.estimate, num_seeds, pooled) for num_seeds in NEW_SEED_COUNTS}
-    return tuple(
-        SeedForecast(
-            num_seeds,
-            follow_up.power(effect_size, alpha),
-            seconds * num_seeds if seconds else None,
-            effect_size,
-            follow_up.half_width(),
-        )
-        for num_seeds, follow_up in designs.items()
-    )
+    estimate, alpha = question.estimate, question.alpha
+    present_width = as_float(estimate.interval(1 - 2 * (question.alpha_now or alpha))[1] - estimate.mean)
+    options, useful = [], []
+    for count in counts:
+        design = design_follow_up(estimate, count, pooled, question.bases)
+        power = design.power(question.difference, alpha, question.is_equivalence)
+        time = seconds * count if seconds else None
+        options.append(SeedForecast(count, power, time, question.difference, design.half_width(), pooled))
+        is_enough = power >= (question.min_power if count == counts[-1] else TARGET_POWER)
+        if is_enough and design.half_width(alpha) <= MAX_WIDTH_RATIO * present_width:
+            useful.append(count)
+    return SeedAdvice(tuple(options), min(useful, default=None))
+
+
+def can_pool_new_seeds(source: Runs) -> bool:
+    """Whether ``--add-seeds`` records a look at these runs. A sweep with planned looks has spent its error rate."""
+    return source.are_trials and "submission" in (source.plan or EMPTY_PLAN) and not source.looks
+
+
+def choose_next_seeds(source: Runs, num_seeds: int) -> range:
+    """The next unused seeds. The plan also lists those that `--only-seeds` has left out."""
+    first = max([int(source.runs["seed"].max()), *(source.plan or EMPTY_PLAN).get("seeds", ())]) + 1
+    return range(first, first + num_seeds)
 
 
 def describe_seed_forecasts(
@@ -148,14 +176,4 @@ def format_plus_minus(half_width: float, formatted: str, unit: str) -> str:
     """``± 2.0 points``, or ``± 25%`` for a ratio. formatted: the half width as a number in `unit`."""
     return (
         f"{PLUS_MINUS} {exp(half_width) - 1:.0%}" if unit == LOG_RATIO else f"{PLUS_MINUS} {formatted} {unit}".strip()
-    )
-
-
-def describe_largest_forecast(difference: PairedDifference, options: Sequence[SeedForecast], seeds_label: str) -> str:
-    """Describes the interval that the option with the most seeds would give."""
-    half_width = options[-1].half_width
-    return describe_seed_forecasts(
-        options[-1:],
-        [format_plus_minus(half_width, format_in_points(difference, half_width, ""), get_display_unit(difference))],
-        seeds_label,
     )

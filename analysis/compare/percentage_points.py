@@ -71,9 +71,9 @@ def choose_endpoint_format(comparisons: Comparisons, endpoint: str) -> NumberFor
     """The format for the values that all runs have at an endpoint."""
 
     def choose() -> NumberFormat:
-        definition = comparisons.get_endpoint_definition(endpoint)
+        definition = comparisons.endpoints.define(endpoint)
         point_size = _find_point_size(definition, endpoint, comparisons.histories.values(definition))
-        return NumberFormat(point_size, comparisons.display_scale(endpoint), definition.unit)
+        return NumberFormat(point_size, comparisons.endpoints.find_scale(endpoint), definition.unit)
 
     return comparisons.runs.cached((choose_endpoint_format, endpoint, comparisons.budget), choose)
 

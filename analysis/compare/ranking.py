@@ -25,12 +25,14 @@ class AdjustedDifference:
 
     is_in_doubt: it would be significant, but it depends on `PairedDifference.doubt`.
     is_control: its variant is a control among competing ones. It has a row, but no place in the headline.
+    num_tests: the number of differences for which p is corrected.
     """
 
     difference: PairedDifference
     p: float
     is_in_doubt: bool = False
     is_control: bool = False
+    num_tests: int = 1
 
     @property
     def is_clear(self) -> bool:
@@ -95,7 +97,7 @@ def rank_at_primary_endpoints(
     return rank_variants_by_endpoint(
         comparisons,
         against,
-        list(dict.fromkeys(map(comparisons.resolve_endpoint, choose_primary_endpoints(comparisons.runs)))),
+        list(dict.fromkeys(map(comparisons.endpoints.resolve, choose_primary_endpoints(comparisons.runs)))),
         of=of,
     )
 
@@ -112,7 +114,7 @@ def apply_holm_correction(differences: Sequence[PairedDifference]) -> list[Adjus
     for difference in differences:
         p, unchecked = next(adjusted_p_values) if difference.n else (1.0, 1.0)
         is_in_doubt = difference.doubt is Doubt.reversal or (difference.doubt is not None and unchecked < ALPHA <= p)
-        ranked.append(AdjustedDifference(difference, float(p), is_in_doubt))
+        ranked.append(AdjustedDifference(difference, float(p), is_in_doubt, num_tests=len(compared)))
     return ranked
 
 

@@ -2,6 +2,7 @@
 
 from math import isfinite
 
+from minrl.analysis.compare.choosing import choose_deciding_endpoint
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.rivals import measure_scores
 from minrl.analysis.measures.endpoints import ENDPOINTS
@@ -18,13 +19,13 @@ def measure_recorded_scores(runs: Runs) -> tuple[str, dict[str, dict[str, float]
 def _measure_trials(runs: Runs) -> tuple[str, dict[str, dict[str, float]]]:
     comparisons = Comparisons([keep_last_ends(runs)], checks=False).at_all_values()
     runs = comparisons.runs
-    shown = [comparisons.resolve_endpoint(name) for name in choose_table_endpoints(runs)]
+    shown = [comparisons.endpoints.resolve(name) for name in choose_table_endpoints(runs)]
     by_trial: dict[str, dict[str, float]] = {}
     for name in dict.fromkeys([*shown, *ENDPOINTS, *runs.logged]):
-        endpoint = comparisons.get_endpoint_definition(name)
+        endpoint = comparisons.endpoints.define(name)
         if name in shown or infer_better_direction(endpoint):
             by_run = measure_scores(runs, name, endpoint).by_run
             for run_id, trial_id in zip(runs.read_column("run_id"), runs.read_column("trial_id"), strict=True):
                 if isfinite(by_run[run_id]):
                     by_trial.setdefault(trial_id, {}).setdefault(name, by_run[run_id])
-    return comparisons.choose_deciding_endpoint() or "", by_trial
+    return choose_deciding_endpoint(comparisons.endpoints) or "", by_trial

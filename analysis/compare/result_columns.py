@@ -70,10 +70,10 @@ def describe_compared_column(comparisons: Comparisons, column: EndpointColumn, r
 
 def describe_mean_column(comparisons: Comparisons, endpoint: str, role: ColumnRole) -> ResultColumn:
     """The means of all variants at one endpoint, without any comparison."""
-    endpoint = comparisons.resolve_endpoint(endpoint)
+    endpoint = comparisons.endpoints.resolve(endpoint)
     sides = {variant: [variant] for variant in comparisons.variants}
     means = _describe_means(comparisons, endpoint, sides, choose_endpoint_format(comparisons, endpoint))
-    return _name_column(means, comparisons.get_endpoint_definition(endpoint), role)
+    return _name_column(means, comparisons.endpoints.define(endpoint), role)
 
 
 def list_sides(differences: Sequence[PairedDifference]) -> Sides:
@@ -159,7 +159,7 @@ def read_mean_before_training(
 ) -> tuple[float, bool]:
     """The mean of the base models of these runs, or NaN. Also whether it is from another evaluation than `values`."""
     runs = comparisons.runs
-    key = comparisons.get_endpoint_definition(comparisons.resolve_endpoint(endpoint, variant)).key
+    key = comparisons.endpoints.define(comparisons.endpoints.resolve(endpoint, variant)).key
 
     def read_mean(name: str, step: int | None) -> float:
         name = complete_metric_key(name, runs.logged)
@@ -175,7 +175,7 @@ def read_mean_before_training(
     if not key.startswith(keys.AFTER_TRAINING):
         return nan if runs.has_one_step else read_mean(key, 0), False
     mean = read_mean(keys.to_base_final_key(complete_metric_key(key, runs.logged)), None)
-    metric = comparisons.measure.metric
+    metric = comparisons.endpoints.measure.metric
     if isfinite(mean) or key.removesuffix(metric) not in RESULT_EVALUATIONS:
         return mean, False
     mean = read_mean(CURVE + metric, 0)
@@ -194,7 +194,7 @@ def describe_side_columns(
     """
     if comparisons.budget is not XAxis.step:
         return
-    logged, measure = comparisons.runs.logged, comparisons.measure
+    logged, measure = comparisons.runs.logged, comparisons.endpoints.measure
     sides = list_sides(differences) if differences else {variant: [variant] for variant in main.cells}
     evaluation = definition.key.removesuffix(measure.metric)
     if evaluation in RESULT_EVALUATIONS:
@@ -209,7 +209,7 @@ def describe_side_columns(
                     difference.of: _compare_same_runs(comparisons, difference, definition, key, column)
                     for difference in differences
                 }
-                name = comparisons.get_endpoint_definition(key).label
+                name = comparisons.endpoints.define(key).label
                 yield replace(column, heading=heading, name=name, cells={**column.cells, **effects})
     cut_off = {
         "cut off": f"{definition.key.rpartition('/')[0]}/{keys.CUT_OFF}",

@@ -36,7 +36,7 @@ NO_GAIN = GainRange(0.0, 0.0)
 
 
 class Scores(NamedTuple):
-    """An endpoint of all runs. name: as `Comparisons.resolve_endpoint` gives it. is_log: leads are of logarithms."""
+    """An endpoint of all runs. name: as `EndpointLookup.resolve` gives it. is_log: leads are of logarithms."""
 
     name: str
     endpoint: Endpoint
@@ -59,7 +59,9 @@ def measure_scores(runs: Runs, name: str, endpoint: Endpoint) -> Scores:
     values, direction = histories.values(endpoint), infer_better_direction(endpoint)
     if direction and np.isfinite(values).any():
         worst = direction * min(0.0, np.nanmin(direction * values))
-        values[~np.isfinite(values) & histories.ended_early.to_numpy()] = worst
+        states = dict(zip(runs.read_column("run_id"), runs.read_column("state"), strict=True))
+        has_diverged = np.array([states[run] == "diverged" for run in histories.run_ids])  # it may have all steps
+        values[has_diverged | ~np.isfinite(values) & histories.ended_early.to_numpy()] = worst
     by_run = dict(zip(histories.run_ids, values.tolist(), strict=True))
     return Scores(name, endpoint, by_run, is_log=endpoint.unit == LOG_RATIO)
 
@@ -73,6 +75,12 @@ class RemovedValue:
     @property
     def first(self) -> FormerCell:
         return next(iter(self.cells.values()))[0]
+
+    @property
+    def has_diverged(self) -> bool:
+        """Whether one of its trials has."""
+        results = (result for cells in self.cells.values() for cell in cells for result in cell.results)
+        return any(result.trial.get("diverged") for result in results)
 
     def measure_lead(self, run_id: str, scores: Scores) -> float:
         """The run's cell minus the removed one, after equal training; NaN if that is not known."""
@@ -126,7 +134,7 @@ def find_removed_values(runs: Runs, chosen: Collection[SelectedRun], best_axes: 
 class Rivals:
     """The runs of a variant's chosen cell, and those of its other cells.
 
-    deciding: the scores that have chosen it.
+    others: those that have lost by chance, and not by a fault. deciding: the scores that have chosen it.
     dropped, unfinished: cells that could not be chosen, because they trailed in a search, or because they lack results.
     """
 
@@ -202,7 +210,7 @@ class Rivals:
         """The chosen cell minus each rival [rivals, units]."""
         own, *others = tabulate_runs([self.chosen, *self.others], scores.by_run, sorted(self.chosen))
         rows = [list(map(scores.subtract, own, other, strict=True)) for other in others]
-        rows += [self._list_removed_leads(removed, scores) for removed in self.removed]
+        rows += [self._list_removed_leads(removed, scores) for removed in self.removed if not removed.has_diverged]
         return np.array(rows, dtype=float).reshape(len(rows), len(self.chosen))
 
     def _list_removed_leads(self, removed: RemovedValue, scores: Scores) -> list[float]:

@@ -23,7 +23,7 @@ _CAUSES = {keys.CUT_OFF: "were cut off", keys.UNPARSABLE: "had no readable answe
 
 def describe_unanswered(comparisons: Comparisons, column: ResultColumn, against: str | None) -> str | None:
     """A sentence with the shares of the models concerned. against: the baseline, or None if nothing is compared."""
-    section = comparisons.get_endpoint_definition(column.endpoint).key.rpartition("/")[0]
+    section = comparisons.endpoints.define(column.endpoint).key.rpartition("/")[0]
     variants = [row for row, cell in column.cells.items() if row in comparisons.variants and cell.value is not None]
     if not variants:
         return None
@@ -33,7 +33,7 @@ def describe_unanswered(comparisons: Comparisons, column: ResultColumn, against:
     for metric, words in _CAUSES.items():
         key = f"{section}/{metric}"
         shares = _read_means(comparisons, key, variants, reference) if key in comparisons.runs.logged else {}
-        if concerned := _select_concerned(shares, scores, reference, comparisons.measure.is_share):
+        if concerned := _select_concerned(shares, scores, reference, comparisons.endpoints.measure.is_share):
             listed = [
                 f"{comparisons.runs.display_names.name_variant(model)} {shares[model]:.0%}" for model in concerned
             ]

@@ -118,9 +118,9 @@ def apply_user_choices(
     if against is not None or metrics:
         comparisons = Comparisons(sources, warns=True)
         comparisons.runs.check_variants([against := find_variant(sources, against)] if against is not None else [])
-        endpoints = tuple(dict.fromkeys(map(comparisons.resolve_endpoint, metrics)))
+        endpoints = tuple(dict.fromkeys(map(comparisons.endpoints.resolve, metrics)))
         for name in endpoints:
-            comparisons.get_endpoint_definition(name)
+            comparisons.endpoints.define(name)
     elif not accept:
         return list(sources)
     return [replace(runs, baseline=against, main_metrics=endpoints, accepts_differences=accept) for runs in sources]

@@ -71,7 +71,7 @@ def describe_main_finding(
     runs = comparisons.runs
     rankings = rank_at_primary_endpoints(comparisons, baseline)
     columns = []
-    for name in map(comparisons.resolve_endpoint, choose_headline_endpoints(runs)):
+    for name in map(comparisons.endpoints.resolve, choose_headline_endpoints(runs)):
         if ranked := [result for result in rankings[name] if shown is None or result.difference.of in shown]:
             level = comparisons.variant_mean(baseline, name, baseline)
             columns.append(EndpointColumn(name, level, ranked, is_headline=True))

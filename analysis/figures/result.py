@@ -105,10 +105,10 @@ def _choose_row_colours(runs: Runs) -> dict[str, str]:
 def _prepare_panels(content: ResultFigureData, comparisons: Comparisons) -> tuple[ResultFigureData, str]:
     """The panels in percent, with the tested evaluation under the result's name. Also a note on its source."""
     score_key = find_end_accuracy_key(comparisons.runs, "")
-    measure = comparisons.measure
+    measure = comparisons.endpoints.measure
     panels, note = [], ""
     for panel in content.panels:
-        endpoint, title = comparisons.get_endpoint_definition(panel.endpoint), panel.title
+        endpoint, title = comparisons.endpoints.define(panel.endpoint), panel.title
         if endpoint.key in (AVERAGED + measure.metric, FINAL + measure.metric) and endpoint.uses(score_key):
             title, note = measure.name, f"{measure.name.capitalize()}: {describe_final_evaluation(score_key)}"
         elif endpoint.key == FINAL + measure.metric:

@@ -141,10 +141,10 @@ def build_result_figure_data(comparisons: Comparisons, against: str) -> ResultFi
     names = get_variant_display_names(comparisons.variants)
     is_compared = len(names) > 1 and not has_tuning_runs(runs)
     by_endpoint = _rank_variants_by_endpoint(comparisons, against, is_compared)
-    main = set(map(comparisons.resolve_endpoint, choose_headline_endpoints(runs)))
+    main = set(map(comparisons.endpoints.resolve, choose_headline_endpoints(runs)))
     panels = []
     for endpoint, ranked in by_endpoint.items():
-        measured = comparisons.get_endpoint_definition(endpoint)
+        measured = comparisons.endpoints.define(endpoint)
         rows = (
             _build_ranked_rows(comparisons, endpoint, ranked, names)
             if is_compared
@@ -173,22 +173,26 @@ def _rank_variants_by_endpoint(
     if not runs.logged:
         return {}
     # With axes, the table of benchmarks has a row for each point, and so another correction.
-    sets = [BENCHMARK_MEAN, *comparisons.benchmarks.values()] if comparisons.benchmarks and not runs.axes else []
+    sets = (
+        [BENCHMARK_MEAN, *comparisons.endpoints.benchmarks.values()]
+        if comparisons.endpoints.benchmarks and not runs.axes
+        else []
+    )
     if not is_compared:
         default_endpoints = choose_headline_endpoints(replace(runs, main_metrics=())) if runs.main_metrics else []
         return {
-            comparisons.resolve_endpoint(name): []
+            comparisons.endpoints.resolve(name): []
             for name in [*(choose_headline_endpoints(runs) or choose_table_endpoints(runs)), *default_endpoints, *sets]
         }
     main = rank_at_primary_endpoints(comparisons, against)
     if not main:
         return {
             name: rank_variants(comparisons, against, name)
-            for name in map(comparisons.resolve_endpoint, choose_table_endpoints(runs))
+            for name in map(comparisons.endpoints.resolve, choose_table_endpoints(runs))
         }
     if runs.main_metrics:  # the study's own main result stays, next to the metric that the user has named
         default_endpoints = list(
-            dict.fromkeys(map(comparisons.resolve_endpoint, choose_primary_endpoints(replace(runs, main_metrics=()))))
+            dict.fromkeys(map(comparisons.endpoints.resolve, choose_primary_endpoints(replace(runs, main_metrics=()))))
         )
         main = main | rank_variants_by_endpoint(comparisons, against, default_endpoints) | main
     if BENCHMARK_MEAN in main:
@@ -220,7 +224,7 @@ def _build_grid_cell_rows(comparisons: Comparisons, endpoint: str) -> list[Varia
     """Builds a row for each grid cell, highest mean first."""
     runs, numbers = comparisons.runs, choose_endpoint_format(comparisons, endpoint)
     dots = list(chain.from_iterable(_build_run_dots(comparisons, endpoint).values()))
-    status_by_run = find_endpoint_statuses(comparisons.histories, comparisons.get_endpoint_definition(endpoint))
+    status_by_run = find_endpoint_statuses(comparisons.histories, comparisons.endpoints.define(endpoint))
     rows = []
     for cell, style in assign_series_styles(runs.selected_cells).items():
         cell_dots = [dot for dot, dot_cell in dots if dot_cell == cell]
@@ -259,7 +263,7 @@ def _build_run_dots(
     """Returns a dot and grid cell for each run with a value, by variant. `run_accounts` come from the comparisons."""
     runs = comparisons.runs
     numbers = choose_endpoint_format(comparisons, endpoint)
-    status_by_run = find_endpoint_statuses(comparisons.histories, comparisons.get_endpoint_definition(endpoint))
+    status_by_run = find_endpoint_statuses(comparisons.histories, comparisons.endpoints.define(endpoint))
     status_by_run |= {str(run.run_id): run.condition for run in run_accounts}
     unused = {str(run.run_id) for run in run_accounts} - {str(run.run_id) for run in run_accounts if run.used}
     compared_collapses = {str(run.run_id): run.collapse for run in run_accounts if run.collapse}

@@ -36,7 +36,7 @@ def draw_score_bars(runs: Runs, against: str | None = None) -> Drawing:
     endpoints = list(
         dict.fromkeys(
             map(
-                comparisons.resolve_endpoint,
+                comparisons.endpoints.resolve,
                 choose_primary_endpoints(runs) if find_benchmark_metrics(runs) else choose_table_endpoints(runs),
             )
         )
@@ -51,7 +51,7 @@ def draw_score_bars(runs: Runs, against: str | None = None) -> Drawing:
     text = build_caption(runs, f"Dashed line: {styles[against].name}", band=False)
     num_columns = min(_MAX_COLUMNS, len(endpoints)) if len(endpoints) != _MAX_COLUMNS + 1 else 2
     grid: dict[str, Any] = {"shared_x": False, "horizontal_spacing": 0.04, "left": estimate_label_margin(labels)}
-    titles = [safe_figure_label(comparisons.get_endpoint_definition(name).words) for name in endpoints]
+    titles = [safe_figure_label(comparisons.endpoints.define(name).words) for name in endpoints]
     heading = FigureHeading("Scores of every variant", describe_baseline_differences(runs, against))
     figure = make_subplot_grid(
         titles, num_columns, _ROW_HEIGHT * max(3, len(styles)), [], text, heading, row_gap=TITLED_ROW_GAP, **grid
@@ -59,14 +59,14 @@ def draw_score_bars(runs: Runs, against: str | None = None) -> Drawing:
     tables = []
     for name, (row, column) in zip(endpoints, figure.cells, strict=False):
         means = pd.Series({variant: comparisons.variant_mean(variant, name) for variant in styles})
-        endpoint = comparisons.get_endpoint_definition(name)
+        endpoint = comparisons.endpoints.define(name)
         unit = choose_display_unit(runs, endpoint.key, endpoint.unit)
         shown = unit.factor * means
         if unit.is_percent:
             bar_labels = [format_metric_value(mean, 1, 1) for mean in shown]
             figure.update_xaxes(title_text=unit.name, row=row, col=column)
         else:
-            bar_labels = [format_metric_value(mean, comparisons.display_scale(name), 3) for mean in shown]
+            bar_labels = [format_metric_value(mean, comparisons.endpoints.find_scale(name), 3) for mean in shown]
         bars = {
             "x": shown,
             "y": labels,

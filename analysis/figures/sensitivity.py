@@ -5,6 +5,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
+from minrl.analysis.compare.choosing import find_best_values
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.figures.canvas import (
     TITLED_ROW_GAP,
@@ -48,9 +49,7 @@ def draw_setting_sensitivity(runs: Runs) -> Drawing:
     axes = _list_sorted_axes(runs)
     comparisons = Comparisons([runs], checks=False).at_all_values()
     chosen = (
-        comparisons.get_endpoint_definition(comparisons.resolve_endpoint(runs.main_metrics[0]))
-        if runs.main_metrics
-        else None
+        comparisons.endpoints.define(comparisons.endpoints.resolve(runs.main_metrics[0])) if runs.main_metrics else None
     )
     table = _compute_score_by_setting(runs, chosen)
     held_out_panel = make_held_out_panel(runs)
@@ -62,7 +61,7 @@ def draw_setting_sensitivity(runs: Runs) -> Drawing:
     if chosen is not None:
         subject = metric_note = f"{chosen.label[:1].upper()}{chosen.label[1:]}"
         unit = choose_display_unit(runs, chosen.key, chosen.unit)
-    best = comparisons.find_best_values(tunable) if (tunable := list_tunable_axes(runs)) else None
+    best = find_best_values(comparisons.endpoints, tunable) if (tunable := list_tunable_axes(runs)) else None
     has_intervals = bool(table["high"].notna().any())
     intervals = "Vertical lines are 95% t intervals of the mean, which include differences between base models"
     note = f"{metric_note}. {intervals if has_intervals else 'There are too few seeds for intervals'}"

@@ -200,13 +200,18 @@ def deduplicate_steps(steps: Ints, values: Floats) -> StepSeries:
 
 
 def _find_trailing_nan_start(key: str, steps: Ints, has_number: npt.NDArray[np.bool_]) -> int | None:
-    """The position from which a metric is NaN until the end. None if it has recovered from an equally long gap."""
+    """The position from which a metric is NaN until the end. None if it has recovered from an equally long gap.
+
+    Without any number, only a loss counts. For other metrics, trainers log NaN or null if they do not compute them.
+    """
     with_number = np.unique(steps[has_number])
+    if not len(with_number) and not key.lower().endswith("loss"):
+        return None
     gap_lengths = np.bincount(
         np.searchsorted(with_number, np.setdiff1d(steps, with_number)), minlength=len(with_number) + 1
     )
     harmless_gap = int("grad_norm" in key)  # in float16, single gradients overflow, and their updates are skipped
-    if not len(with_number) or gap_lengths[-1] <= gap_lengths[:-1].max(initial=harmless_gap):
+    if gap_lengths[-1] <= gap_lengths[:-1].max(initial=harmless_gap):
         return None
-    later = np.flatnonzero(steps > with_number[-1])
+    later = np.flatnonzero(steps > with_number.max(initial=steps.min() - 1))
     return int(later[steps[later].argmin()])

@@ -37,6 +37,8 @@ def read_baseline(path: Path) -> Runs:
             key: {"unit": str(metric["unit"]), "better": int(metric["better"])}
             for key, metric in content.get("stated", {}).items()
         }
+        if "luck" in content:
+            metadata["luck"] = {path.stem: {str(name): float(luck) for name, luck in content["luck"].items()}}
         metadata |= _read_check_metadata(content, [cell.run_id for cell in cells])
     except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
         cause = f"{error} is missing" if isinstance(error, KeyError) else str(error)

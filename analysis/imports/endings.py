@@ -52,7 +52,8 @@ def mark_diverged_runs(runs: Sequence[LoggedRun]) -> list[LoggedRun]:
     for run, run_nan_steps in zip(runs, nan_steps_by_run, strict=True):
         trimmed = {key: (run.metrics[key][0][:-1], run.metrics[key][1][:-1]) for key in run_nan_steps}
         state = {"state": "diverged"} if run_nan_steps.keys() - missing_everywhere else {}
-        marked.append(replace(run, metrics=run.metrics | trimmed, settings=run.settings | state))
+        metrics = {key: series for key, series in (run.metrics | trimmed).items() if len(series[0])}
+        marked.append(replace(run, metrics=metrics, settings=run.settings | state))
     return marked
 
 

@@ -1,29 +1,31 @@
-"""Prints the tables and sentences of `minrl compare --details`."""
+"""Lays out the `Brief` for `minrl compare --details`: all of its columns with intervals, and what it leaves out."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
 from minrl.analysis.compare.ablation import measure_ablation
-from minrl.analysis.compare.advice import format_next_step_lines
 from minrl.analysis.compare.baseline_table import (
+    RUN_ISSUES_HEADING,
     EndpointColumn,
-    build_difference_tables,
     describe_hidden_metrics,
     format_table_legend,
     list_table_notes,
+    merge_difference_notes,
+    summarize_row_issues,
 )
-from minrl.analysis.compare.brief import describe_answer
+from minrl.analysis.compare.brief import Brief, build_brief
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.contrast import (
     build_endpoints_table,
     build_settings_table,
     compare_at_all_endpoints,
+    describe_other_endpoints,
     format_contrast_legend,
     has_standard_endpoints,
-    list_contrast_notes,
-    summarize_contrast,
 )
 from minrl.analysis.compare.dependence import build_axis_value_tables, describe_equal_token_changes
-from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
+from minrl.analysis.compare.difference import PairedDifference
+from minrl.analysis.compare.interval_width import describe_evaluation_noise
+from minrl.analysis.compare.result_table import NOT_COMPARED, RATIO
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.named_evaluations import list_evaluation_columns
 from minrl.analysis.measures.x_axis import XAxis
@@ -52,46 +54,67 @@ def print_all_differences(
     differences = [ranked.difference for ranked in columns[0].ranked]
     against = differences[0].against
     has_no_contrasts = all(len(side) == 1 for difference in differences for side in difference.sides)
-    names = {against: differences[0].names[1]} | {difference.of: difference.names[0] for difference in differences}
-    console = open_console()
-    width = PIPE_WIDTH if markdown or not console.is_terminal else console.width
+    brief = build_brief(comparisons, columns, are_named, hides_draft=False)
     has_benchmarks = (
-        bool(comparisons.benchmarks) and has_no_contrasts and not are_named and comparisons.budget is XAxis.step
+        bool(comparisons.endpoints.benchmarks)
+        and has_no_contrasts
+        and not are_named
+        and comparisons.budget is XAxis.step
     )
     benchmarks_first = columns[0].endpoint == BENCHMARK_MEAN
     if has_benchmarks and benchmarks_first:
         _print_benchmarks(comparisons, against, markdown, columns)
-    tables = (
-        build_difference_tables(columns, names, len(columns))
-        if markdown
-        else _build_tables_that_fit(columns, names, width)
-    )
-    for table in tables:
-        _print_table(table, markdown)
-        console.print()
-    _print_lines(describe_answer(columns, names_endpoint=True), markdown, "bold")
-    for line in filter(
-        None,
-        (describe_equal_token_changes(comparisons, against) if has_no_contrasts else None, *list_table_notes(columns)),
-    ):
-        _print_lines(line, markdown)
-    _print_next_step(
-        comparisons,
-        [ranked for column in columns if column.is_headline for ranked in column.ranked] or columns[0].ranked,
-        markdown,
-    )
+    head, rows = tabulate_brief(brief, columns)
+    _print_wide_table(head, rows, markdown)
+    all_differences = [ranked.difference for column in columns for ranked in column.ranked]
+    token_changes = describe_equal_token_changes(comparisons, against) if has_no_contrasts else None
+    _print_conclusion(brief, all_differences, [token_changes], markdown)
     _print_lines(f"\n{format_table_legend(columns)}", markdown, "dim")
     shown_endpoints = [column.endpoint for column in columns]
     if has_benchmarks:
-        shown_endpoints.extend(comparisons.benchmarks.values())
+        shown_endpoints.extend(comparisons.endpoints.benchmarks.values())
     _print_omissions(comparisons, shown_endpoints, markdown)
-    console.print()
+    open_console().print()
     if has_benchmarks and not benchmarks_first:
         _print_benchmarks(comparisons, against, markdown, columns)
     if has_no_contrasts:
         _print_ablation(comparisons, columns[0], markdown)
         _print_axis_value_tables(comparisons, against, columns[0].endpoint, markdown)
         _print_noise_note(comparisons, [difference.of for difference in differences if difference.is_tested], against)
+
+
+def tabulate_brief(brief: Brief, columns: Sequence[EndpointColumn]) -> tuple[list[str], list[list[str]]]:
+    """The header and the rows: the baseline's means, and the differences from it. `columns` give the marks of runs."""
+    shown = [column for column in brief.columns if column.role != "side"]
+    budget, marks = columns[0].ranked[0].difference.budget, summarize_row_issues(columns)
+    head = [f"minus {brief.rows[0].name}{budget.at_equal}"]
+    head += [column.name if column.unit in ("", RATIO) else f"{column.name}, {column.unit}" for column in shown]
+    rows = []
+    for row in brief.rows:
+        cells = [column.cells[row.variant] for column in shown]
+        if not row.is_baseline:
+            texts = [cell.text if cell.is_significant else f"{cell.text}  " for cell in cells]
+        elif budget is XAxis.step or row.variant in marks:  # at another budget, each pair has its own level
+            texts = [cell.mean or NOT_COMPARED for cell in cells]
+        else:
+            continue
+        rows.append([row.name, *texts, *([marks.get(row.variant, "")] if marks else [])])
+    return [*head, *([RUN_ISSUES_HEADING] if marks else [])], rows
+
+
+def _print_conclusion(
+    brief: Brief, differences: Sequence[PairedDifference], remarks: Sequence[str | None], markdown: bool
+) -> None:
+    """Prints the answer, the caveats with the notes that they leave out, further `remarks`, and the next step."""
+    stated = " ".join([brief.answer, *brief.caveats])
+    notes = [
+        note
+        for note in merge_difference_notes(differences)
+        if note.text not in stated and not all(part in stated for part in note.text.split("; "))
+    ]
+    _print_lines(brief.answer, markdown, "bold")
+    for line in filter(None, (*brief.caveats, *remarks, *notes, brief.next_step and f"Next: {brief.next_step}")):
+        _print_lines(line, markdown)
 
 
 def _print_ablation(comparisons: Comparisons, main: EndpointColumn, markdown: bool) -> None:
@@ -113,17 +136,7 @@ def _print_benchmarks(
         {point: point for point in runs.points},
         intervals=False,
     )
-    console = open_console()
-    if markdown:
-        width = 100 * PIPE_WIDTH
-    elif console.is_terminal:
-        width = console.width - 1
-    else:
-        width = PIPE_WIDTH
-    for column_indices in _split_columns_to_fit([text.head, *text.rows], width):
-        head, *rows = ([line[index] for index in (0, *column_indices)] for line in (text.head, *text.rows))
-        _print_table(TextTable(head, rows, "lr"), markdown)
-        console.print()
+    _print_wide_table(text.head, text.rows, markdown)
     has_run_notes = any(column.family > 1 for column in columns)
     lines = (
         []
@@ -133,6 +146,17 @@ def _print_benchmarks(
     for line in filter(None, [*lines, text.note]):
         _print_lines(line, markdown, "dim" if line == text.note else "")
     if text.note:
+        open_console().print()
+
+
+def _print_wide_table(head: Sequence[str], rows: Sequence[Sequence[str]], markdown: bool) -> None:
+    """Prints as many tables with the same first column as the terminal needs."""
+    console = open_console()
+    width = console.width - 1 if console.is_terminal else PIPE_WIDTH
+    for indices in [list(range(1, len(head)))] if markdown else _split_columns_to_fit([head, *rows], width):
+        part_head, *part_rows = ([line[index] for index in (0, *indices)] for line in (head, *rows))
+        align = "".join("l" if head[index] == RUN_ISSUES_HEADING else "r" for index in indices)
+        _print_table(TextTable(part_head, part_rows, f"l{align}"), markdown)
         console.print()
 
 
@@ -145,16 +169,6 @@ def _split_columns_to_fit(rows: Sequence[Sequence[str]], width: int) -> list[lis
             groups.append([])
         groups[-1].append(index)
     return groups
-
-
-def _build_tables_that_fit(columns: Sequence[EndpointColumn], names: Mapping[str, str], width: int) -> list[TextTable]:
-    """Splits the columns into as few tables as possible that each fit in `width` characters."""
-    wide_console = open_console(width=100 * PIPE_WIDTH)
-    for max_columns in range(len(columns), 1, -1):
-        tables = build_difference_tables(columns, names, max_columns)
-        if all(wide_console.measure(table).maximum <= width for table in tables):
-            return tables
-    return build_difference_tables(columns, names, 1)
 
 
 def print_pair_details(comparisons: Comparisons, columns: Sequence[EndpointColumn], markdown: bool) -> None:
@@ -178,20 +192,15 @@ def print_pair_details(comparisons: Comparisons, columns: Sequence[EndpointColum
         _print_lines(f"{same_settings_note}.", markdown)
     console.print()
     _print_table(build_endpoints_table(by_endpoint), markdown)
-    _print_lines(f"\n{summarize_contrast(by_endpoint)}", markdown, "bold")
-    for line in filter(None, (describe_equal_token_changes(comparisons, against), *list_contrast_notes(by_endpoint))):
-        _print_lines(line, markdown)
-    _print_next_step(comparisons, apply_holm_correction(list(by_endpoint.values())[:1]), markdown)
+    console.print()
+    remarks = [*describe_other_endpoints(by_endpoint), describe_equal_token_changes(comparisons, against)]
+    brief = build_brief(comparisons, columns, hides_draft=False)
+    _print_conclusion(brief, list(by_endpoint.values()), remarks, markdown)
     _print_lines(f"\n{format_contrast_legend(list(by_endpoint.values()))}", markdown, "dim")
     _print_omissions(comparisons, list(by_endpoint), markdown)
     console.print()
     _print_axis_value_tables(comparisons, against, next(iter(by_endpoint)), markdown)
     _print_noise_note(comparisons, [variant] if by_endpoint[next(iter(by_endpoint))].is_tested else [], against)
-
-
-def _print_next_step(comparisons: Comparisons, ranked: Sequence[AdjustedDifference], markdown: bool) -> None:
-    for line in format_next_step_lines(comparisons, ranked):
-        _print_lines(line, markdown)
 
 
 def _print_axis_value_tables(comparisons: Comparisons, against: str, endpoint: str, markdown: bool) -> None:
@@ -204,12 +213,12 @@ def _print_omissions(comparisons: Comparisons, endpoints: Sequence[str], markdow
     """Prints the questions that evaluations leave out, and the metrics that the tables lack."""
     for note in dict.fromkeys(column.note for column in list_evaluation_columns(comparisons.runs) if column.note):
         _print_lines(f"{note}.", markdown)
-    if (line := describe_hidden_metrics(comparisons, list(map(comparisons.resolve_endpoint, endpoints)))) is not None:
+    if (line := describe_hidden_metrics(comparisons, list(map(comparisons.endpoints.resolve, endpoints)))) is not None:
         _print_lines(line, markdown, "dim")
 
 
 def _print_noise_note(comparisons: Comparisons, variants: Sequence[str], against: str) -> None:
-    if (line := comparisons.describe_evaluation_noise(variants, against)) is not None:
+    if (line := describe_evaluation_noise(comparisons, variants, against)) is not None:
         open_console().print(line)
 
 

@@ -201,7 +201,9 @@ def _describe_endpoints(results: PublicationResults) -> Iterator[str]:
         verb = "also report" if main else "report"
         yield f"We {verb} {join_with_conjunction(_describe_endpoint(results, column) for column in others)}."
     if has_mean:
-        benchmark_list = join_with_conjunction(_describe_benchmark(results, name) for name in comparisons.benchmarks)
+        benchmark_list = join_with_conjunction(
+            _describe_benchmark(results, name) for name in comparisons.endpoints.benchmarks
+        )
         yield f"The benchmarks are {benchmark_list}. Each has the same weight in the mean."
     yield from _describe_evaluation_size(results, (main or columns)[0])
     if side := [column.name for column in results.described if column.role == "side"]:
@@ -222,7 +224,7 @@ def _describe_endpoints(results: PublicationResults) -> Iterator[str]:
 def _describe_endpoint(results: PublicationResults, column: EndpointColumn) -> str:
     """Describes an endpoint, with the name that another tool logged it under."""
     comparisons = results.comparisons
-    measured = comparisons.get_endpoint_definition(column.endpoint)
+    measured = comparisons.endpoints.define(column.endpoint)
     key = complete_metric_key(measured.key, comparisons.runs.logged)
     logged = [
         logged_name
@@ -249,7 +251,7 @@ def _describe_benchmark(results: PublicationResults, name: str) -> str:
 def _describe_evaluation_size(results: PublicationResults, column: EndpointColumn) -> Iterator[str]:
     """The size of the evaluation, which only minrl's trainer records."""
     runs, standard_runs = results.comparisons.runs, _select_standard_runs(results)
-    key = complete_metric_key(results.comparisons.get_endpoint_definition(column.endpoint).key, runs.logged)
+    key = complete_metric_key(results.comparisons.endpoints.define(column.endpoint).key, runs.logged)
     section, _, metric = key.rpartition("/")
     if not section.endswith(f"/{keys.VAL_ALL}") or len(standard_runs) < len(_select_trained_runs(results)):
         return

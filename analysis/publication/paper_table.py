@@ -156,7 +156,7 @@ def _has_benchmarks(results: PublicationResults) -> bool:
 def _format_column_heading(results: PublicationResults, column: ResultColumn) -> str:
     if _has_benchmarks(results) and column.endpoint in (BENCHMARK_MEAN, *results.benchmark_names):
         return results.benchmark_names.get(column.endpoint, "Mean")
-    definition = results.comparisons.get_endpoint_definition(column.endpoint)
+    definition = results.comparisons.endpoints.define(column.endpoint)
     name = column.heading if column.role in ("side", "evaluation") else column.name
     is_users_name = column.role == "evaluation" or name.startswith(definition.key)
     heading = name if is_users_name else name[0].upper() + name[1:]
@@ -175,7 +175,7 @@ def _format_table_title(results: PublicationResults) -> str:
         unit = f" ({join_with_conjunction(shares)} in percent)"
     else:
         unit = ""
-    first = results.comparisons.get_endpoint_definition(benchmarks[0].endpoint)
+    first = results.comparisons.endpoints.define(benchmarks[0].endpoint)
     description = first.with_description(
         first.when, "scores of averaged weights" if is_averaged_weights_key(first.key) else "scores"
     ).words

@@ -72,9 +72,9 @@ class PublicationResults:
     def _list_planned_columns(self) -> list[EndpointColumn]:
         """The benchmarks, their mean and the main result if there are benchmarks, or else `terminal_columns`."""
         comparisons = self.comparisons
-        names = [*comparisons.benchmarks.values(), BENCHMARK_MEAN]
+        names = [*comparisons.endpoints.benchmarks.values(), BENCHMARK_MEAN]
         printed = {column.endpoint: column for column in self.terminal_columns}
-        if self.metrics or not comparisons.benchmarks:
+        if self.metrics or not comparisons.endpoints.benchmarks:
             return self.terminal_columns
         if set(names) <= set(printed):
             return [printed[name] for name in names]
@@ -112,7 +112,7 @@ class PublicationResults:
     @cached_property
     def benchmark_names(self) -> dict[str, str]:
         """The name of each benchmark, by its endpoint."""
-        return {key: name for name, key in self.comparisons.benchmarks.items()}
+        return {key: name for name, key in self.comparisons.endpoints.benchmarks.items()}
 
     @property
     def selection_notes(self) -> list[str]:

@@ -28,6 +28,7 @@ class Declarations:
     base: str = ""
     baseline: str = ""
     guessed_axes: Sequence[str] = ()
+    luck: Mapping[str, Mapping[str, float]] = field(default_factory=dict)
     has_seeds: bool = True
     without_seed: Sequence[str] = ()
     reported: Mapping[str, str] = field(default_factory=dict)

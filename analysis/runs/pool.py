@@ -21,7 +21,7 @@ from pandas.api.types import union_categoricals
 from minrl.analysis.runs import (
     Runs,
 )
-from minrl.analysis.runs.contents import is_standard_setting
+from minrl.analysis.runs.contents import is_standard_setting, list_setting_columns
 from minrl.analysis.runs.declarations import merge_declarations
 from minrl.analysis.runs.frames import build_metric_table, format_grid_cells, format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED, renumber_bases
@@ -237,11 +237,14 @@ def _extend_to_axes(source: Runs, axes: tuple[str, ...], sources: Sequence[Runs]
     if source.axes == axes:
         return source
     for axis in axes:
-        if axis not in source.runs:
+        column = next((name for name in list_setting_columns(axis) if name in source.runs), None)
+        if column is None:
             other = next(runs.sweep for runs in sources if axis in runs.axes)
             raise ConfigError(
                 f"sweep {source.sweep!r} does not record its {axis}, an axis of sweep {other!r}: pool others"
             )
+        if column != axis:  # a custom trainer's value has the axis's name only in a sweep that varies it
+            source = replace(source, runs=source.runs.assign(**{axis: source.runs[column]}))
     return _relabel_grid_cells(source, axes)
 
 

@@ -68,7 +68,7 @@ def _describe_snapshot(snapshot: RunsSnapshot) -> dict[str, Any]:
         "key": figure.key,
         "legend": result.legend,
         "notes": _list_main_notes(snapshot),
-        "sets": _tabulate_sets(snapshot) if comparisons.benchmarks and len(pictures) < 2 else None,
+        "sets": _tabulate_sets(snapshot) if comparisons.endpoints.benchmarks and len(pictures) < 2 else None,
         "best_values": list(result.best_values),
         "parts": list(result.parts),
         "draft": list(result.draft),
@@ -81,7 +81,7 @@ def _list_main_notes(snapshot: RunsSnapshot) -> list[str]:
     if not snapshot.result.columns:
         return []
     main = snapshot.result.main
-    is_final = snapshot.comparisons.get_endpoint_definition(main.endpoint).key.startswith(keys.AFTER_TRAINING)
+    is_final = snapshot.comparisons.endpoints.define(main.endpoint).key.startswith(keys.AFTER_TRAINING)
     return [*main.notes, *([CURVES_NOTE] if is_final and not snapshot.runs.has_one_step else [])]
 
 
@@ -126,7 +126,9 @@ def _tabulate_sets(snapshot: RunsSnapshot) -> dict[str, Any]:
     """The mean of each grid cell on each held-out set."""
     comparisons = snapshot.comparisons
     scores = compute_benchmark_scores(comparisons)
-    return asdict(format_score_table(scores[scores["set"].isin(comparisons.benchmarks)], comparisons.runs, {}))
+    return asdict(
+        format_score_table(scores[scores["set"].isin(comparisons.endpoints.benchmarks)], comparisons.runs, {})
+    )
 
 
 def _list_warnings(snapshot: RunsSnapshot) -> Iterator[str]:

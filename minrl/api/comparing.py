@@ -281,7 +281,7 @@ def save_baseline(
         budget,
     )
     return baselines.save_baseline(
-        estimator.at_all_values(), variant, parse_user_path(os.fspath(path), "path"), as_string_list(metrics)
+        estimator, variant, parse_user_path(os.fspath(path), "path"), as_string_list(metrics)
     )
 
 

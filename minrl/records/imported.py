@@ -41,6 +41,7 @@ class ImportMetadata(TypedDict, total=False):
     base: str  # the one that is the untrained model
     baseline: str  # the one to compare with
     guessed_axes: Sequence[str]  # the axes that only tell rows apart. Nothing shows that such rows are different runs
+    luck: Mapping[str, Mapping[str, float]]  # by variant and endpoint, how much the choice of its values has added
 
     # Runs, by run_id
     has_seeds: bool  # whether any has a recorded seed. Absent: yes

@@ -5,7 +5,7 @@ It travels with the plan to archives, to MLflow and to sweeps that reuse trials,
 """
 
 from collections.abc import Mapping
-from typing import Any, TypedDict
+from typing import Any, NotRequired, TypedDict
 
 from minrl.core.file_hashes import hash_json
 
@@ -18,6 +18,7 @@ class TriedTrial(TypedDict):
     base_seed: int
     inputs: str  # see `hash_inputs`
     scores: dict[str, float]  # by endpoint
+    diverged: NotRequired[bool]  # absent: it has not, or an earlier release has recorded it
 
 
 class TriedCell(TypedDict):

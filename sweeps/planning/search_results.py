@@ -6,6 +6,7 @@ Each trial is measured alone, so that its result does not depend on which others
 from math import isfinite
 from pathlib import Path
 
+from minrl.analysis.compare.choosing import choose_deciding_endpoint
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.measures.headlines import MetricCategory, classify_metric, infer_better_direction
 from minrl.analysis.runs import ALL_KEYS, Runs
@@ -34,10 +35,10 @@ def _measure_run(runs: Runs | None, metric: str | None, version: str) -> SearchR
     if runs is None:
         raise ConfigError("it has logged no metric")
     comparisons = Comparisons([runs], checks=False)
-    name = comparisons.choose_deciding_endpoint() if metric is None else comparisons.resolve_endpoint(metric)
+    name = choose_deciding_endpoint(comparisons.endpoints) if metric is None else comparisons.endpoints.resolve(metric)
     if name is None:
         raise ConfigError("it has no accuracy or reward. Name a metric with the key search_by")
-    endpoint = comparisons.get_endpoint_definition(comparisons.resolve_endpoint(name, runs.variants[0]))
+    endpoint = comparisons.endpoints.define(comparisons.endpoints.resolve(name, runs.variants[0]))
     direction, [value] = infer_better_direction(endpoint), comparisons.histories.values(endpoint)
     if not direction:
         raise ConfigError(f"it is unknown whether higher or lower {endpoint.label} is better. Name a score or a loss")

@@ -241,12 +241,13 @@ def _wrap_between_items(items: Sequence[str], width: int) -> str:
 
 
 def _format_percent_done(rows: Sequence[TrialRow]) -> str:
-    """The completed share of all seeds. 100% only if all have ended, and empty if their steps are not known."""
+    """The completed share of all seeds. 100% only if no step is left, and empty if their steps are not known."""
     if all(row.state in FINISHED_STATES for row in rows):
         return "100%"
     if not any(row.steps for row in rows):
         return ""
-    return f"{min(compute_fraction_done(rows), 0.99):.0%}"
+    done = compute_fraction_done(rows)
+    return "100%" if done >= 1 else f"{min(done, 0.99):.0%}"
 
 
 def _compute_percent_done(row: TrialRow) -> int:

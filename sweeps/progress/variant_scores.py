@@ -1,6 +1,6 @@
 """The mean result of each variant, from the evaluation that `minrl compare` uses.
 
-It follows `Comparisons.resolve_endpoint` on the states of trials, because a live table cannot load all runs each time.
+It follows `EndpointLookup.resolve` on the states of trials, because a live table cannot load all runs each time.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

@@ -150,7 +150,13 @@ def _add_scores(finished: Sequence[_FinishedCell]) -> Iterator[TriedCell]:
 
     for cell, source in finished:
         scores: Mapping[str, dict[str, float]] = {}
+        states: Mapping[str, str] = {}
         with warn_on_error(f"the record of the former scores of {cell['variant']}"):
             if (runs := load_trials(source, ALL_KEYS) if isinstance(source, list) else source) is not None:
                 cell["headline"], scores = measure_recorded_scores(runs)
-        yield {**cell, "trials": [{**trial, "scores": scores.get(trial["trial_id"], {})} for trial in cell["trials"]]}
+                states = dict(zip(runs.read_column("trial_id"), runs.read_column("state"), strict=True))
+        trials: list[TriedTrial] = [{**trial, "scores": scores.get(trial["trial_id"], {})} for trial in cell["trials"]]
+        for trial in trials:
+            if states.get(trial["trial_id"]) == "diverged":
+                trial["diverged"] = True
+        yield {**cell, "trials": trials}

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from minrl.analysis.compare import comparisons
+from minrl.analysis.compare import comparing
 from minrl.analysis.compare.baseline_table import compare_with_baseline
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
@@ -79,9 +79,9 @@ def test_figures_have_the_metrics_of_the_runs_and_no_empty_panel(tmp_path: Path,
 
 
 def test_remarks_of_comparisons_reach_figures_tables_and_the_page(tmp_path: Path, monkeypatch) -> None:
-    usual = comparisons.compute_unit_differences
+    usual = comparing.compute_unit_differences
     remarks = (ComparisonNote(NoteKind.steps, ["ours"], "up to step 77", "compared"),)
-    monkeypatch.setattr(comparisons, "compute_unit_differences", lambda *args: replace(usual(*args), remarks=remarks))
+    monkeypatch.setattr(comparing, "compute_unit_differences", lambda *args: replace(usual(*args), remarks=remarks))
     runs = curves()
     texts = [each.heading.finding for each in draw_all_figures(runs, XAxis.step)[0]]
     texts += [
@@ -133,8 +133,8 @@ def test_common_words_find_their_metric_or_list_the_candidates() -> None:
     others = ["reward/accuracy", "reward_std", "kl_coef", "prompt_length", "max_length", "entropy_a", "entropy_b"]
     metrics = dict.fromkeys([*wanted.values(), *others], 0.5)
     comparisons = Comparisons([imported({"a": metrics, "b": metrics})])
-    assert {word: comparisons.resolve_endpoint(word) for word in wanted} == wanted
+    assert {word: comparisons.endpoints.resolve(word) for word in wanted} == wanted
     with pytest.raises(ConfigError, match=r"entropy_a, entropy_b$"):
-        comparisons.resolve_endpoint("entropy")
+        comparisons.endpoints.resolve("entropy")
     with pytest.raises(ConfigError, match=r"accuracy$"):
-        Comparisons([final()]).resolve_endpoint("length")
+        Comparisons([final()]).endpoints.resolve("length")

@@ -98,7 +98,7 @@ def test_the_summary_lays_out_the_result_of_compare(shown: DashboardSession) -> 
     assert row["cell"]["text"] == brief.main.cells["reinforce"].text
     assert f"{np.mean([dot['value'] for dot in row['dots']]):.1f}%" == row["cell"]["mean"]
     assert all(dot["text"].endswith(f": {dot['value']:.1f}%") for dot in row["dots"])
-    assert len(others) == len(shown.get_snapshot().comparisons.benchmarks)  # and no second overall result
+    assert len(others) == len(shown.get_snapshot().comparisons.endpoints.benchmarks)  # and no second overall result
 
 
 def test_the_contrast_matches_compare(shown: DashboardSession) -> None:

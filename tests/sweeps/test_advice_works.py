@@ -47,7 +47,7 @@ def test_the_advice_for_equal_tokens_works(run, write_spec):
     advice = re.search(r"set (evaluation.every=\d+), and run the sweep with (--retrain --variants \w+)", run(*compare))
     assert advice
     run("sweep", write(advice[1]), *advice[2].split())
-    assert "distant evaluations" not in (printed := run(*compare))
+    assert "too few evaluations" not in (printed := run(*compare))
     assert "±" in printed
 
 
@@ -61,12 +61,12 @@ def test_a_variant_that_is_compared_before_its_second_step_gets_a_test_by_longer
     run("sweep", write(4))
     assert "train the cheaper variant for more steps" in run(*compare)
     run("sweep", write(8))
-    assert "distant evaluations" not in (printed := run(*compare))
+    assert "too few evaluations" not in (printed := run(*compare))
     assert "±" in printed
 
 
 @pytest.mark.long
-def test_the_printed_commands_lead_from_one_seed_to_a_confirmation(minrl, store_of_runs, trained_here, write_spec):
+def test_the_printed_commands_lead_from_one_seed_to_a_second_look(minrl, store_of_runs, trained_here, write_spec):
     def follow(command):
         code, printed = minrl(*shlex.split(command))
         assert code == 0, printed
@@ -89,7 +89,7 @@ def test_the_printed_commands_lead_from_one_seed_to_a_confirmation(minrl, store_
     assert [view.split()[0] for view in views] == ["report", "figures", "compare"]
     follow(views[-1])
 
-    _, (train, decide) = follow("claims small --claims claims.yaml")
-    assert "--confirm 1" in train
+    _, [train] = follow("claims small --claims claims.yaml")
+    assert re.fullmatch(r"sweep \S+ --add-seeds 5-\d+", train)
     follow(train)
-    assert "Small groups explore more." in follow(decide)[0]
+    assert "seeds were added after a verdict on 5 seeds" in " ".join(follow("compare small")[0].split())

@@ -51,16 +51,18 @@ def compute_benchmark_scores(comparisons: Comparisons) -> pd.DataFrame:
 
     Raises `ConfigError` without several benchmarks.
     """
-    if not comparisons.benchmarks:
+    if not comparisons.endpoints.benchmarks:
         raise ConfigError("these runs have fewer than two benchmarks")
     table = compute_final_scores(comparisons.runs, comparisons.histories)
-    is_benchmark = table["set"].isin([*comparisons.benchmarks, choose_mean_heading(comparisons.benchmarks)])
+    is_benchmark = table["set"].isin(
+        [*comparisons.endpoints.benchmarks, choose_mean_heading(comparisons.endpoints.benchmarks)]
+    )
     return table[is_benchmark & ((table["point"] != "") | (not has_untrained(comparisons.runs)))].reset_index(drop=True)
 
 
 def compute_benchmark_differences(comparisons: Comparisons, against: str) -> BenchmarkDifferences:
     """Subtracts the baseline at the same axis values from each grid cell, with Holm's correction for the table."""
-    runs, sets = comparisons.runs, comparisons.benchmarks
+    runs, sets = comparisons.runs, comparisons.endpoints.benchmarks
     endpoints = {choose_mean_heading(sets): BENCHMARK_MEAN, **sets} if sets else {}
     cells = runs.runs[runs.runs["variant"] != against].drop_duplicates("point")
     points = list(zip(cells["point"], cells["variant"], list_used_axis_values(cells, runs.axes), strict=True))

@@ -76,9 +76,9 @@ def _tabulate_complete_runs(comparisons: Comparisons, **values: np.ndarray) -> p
 
 def _get_metric_curves(comparisons: Comparisons, metric: str) -> tuple[str, np.ndarray, np.ndarray]:
     """The endpoint that has a curve, its steps, and its values [runs, steps]."""
-    name = comparisons.resolve_endpoint(metric)
+    name = comparisons.endpoints.resolve(metric)
     name = "score" if name in (*END_SCORE_ALIASES, "final_score", "averaged_score") else name
-    logged = comparisons.histories.logged(comparisons.get_endpoint_definition(name).key, whole=True)
+    logged = comparisons.histories.logged(comparisons.endpoints.define(name).key, whole=True)
     if len(logged.steps) < 2:
         raise ConfigError(f"this view needs a curve, and {metric} has values at fewer than two steps")
     return name, logged.steps, logged.values
@@ -87,7 +87,7 @@ def _get_metric_curves(comparisons: Comparisons, metric: str) -> tuple[str, np.n
 def _compute_late_means(comparisons: Comparisons, endpoint: str) -> np.ndarray:
     """Returns the late mean of each run over the steps of its variant, [runs]."""
     histories = comparisons.histories
-    measured = comparisons.get_endpoint_definition(endpoint)
+    measured = comparisons.endpoints.define(endpoint)
     by_run = dict[str, float]()
     for _, run_ids in comparisons.runs.runs.groupby("variant")["run_id"]:
         variant_histories = histories.select_runs(run_ids.tolist())
@@ -98,16 +98,16 @@ def _compute_late_means(comparisons: Comparisons, endpoint: str) -> np.ndarray:
 def _format_endpoint_value(comparisons: Comparisons, endpoint: str, value: float, sign: str = "") -> str:
     if not np.isfinite(value):
         return "-"
-    is_share = comparisons.get_endpoint_definition(endpoint).is_share
+    is_share = comparisons.endpoints.define(endpoint).is_share
     return (
         f"{100 * value:{sign}.1f}"
         if is_share
-        else format_metric_value(value, comparisons.display_scale(endpoint), 3, sign)
+        else format_metric_value(value, comparisons.endpoints.find_scale(endpoint), 3, sign)
     )
 
 
 def _format_endpoint_title(comparisons: Comparisons, endpoint: str, of_curve: bool = False) -> str:
-    measured = comparisons.get_endpoint_definition(endpoint)
+    measured = comparisons.endpoints.define(endpoint)
     description = measured.curve_words if of_curve else measured.label
     if measured.is_share:
         return f"{description}, in points"
@@ -149,7 +149,7 @@ def _build_gain_view(comparisons: Comparisons, metric: str) -> View:
 
 def _build_best_checkpoint_view(comparisons: Comparisons, metric: str) -> View:
     name, steps, values = _get_metric_curves(comparisons, metric)
-    measured = comparisons.get_endpoint_definition(name)
+    measured = comparisons.endpoints.define(name)
     if not (sign := infer_better_direction(measured)):
         raise ConfigError(f"it is not known whether higher or lower {metric} is better: state it in a study file")
     best_indices = np.where(np.isnan(values), -np.inf, sign * values).argmax(axis=1)
@@ -177,9 +177,11 @@ def _build_best_checkpoint_view(comparisons: Comparisons, metric: str) -> View:
 
 def _build_conditions_view(comparisons: Comparisons, metric: str) -> View:
     """A column for each benchmark or condition, or else for each value of the axes."""
-    name, axes = comparisons.resolve_endpoint(metric), comparisons.runs.axes
+    name, axes = comparisons.endpoints.resolve(metric), comparisons.runs.axes
     if name == BENCHMARK_MEAN:
-        endpoints = comparisons.benchmarks | {choose_mean_heading(comparisons.benchmarks): BENCHMARK_MEAN}
+        endpoints = comparisons.endpoints.benchmarks | {
+            choose_mean_heading(comparisons.endpoints.benchmarks): BENCHMARK_MEAN
+        }
         values = {
             f"_{index}": _compute_late_means(comparisons, endpoint) for index, endpoint in enumerate(endpoints.values())
         }

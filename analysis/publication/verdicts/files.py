@@ -121,7 +121,9 @@ def _build_verdict_record(verdict: ClaimVerdict) -> dict[str, Any]:
 def _build_advice_columns(verdict: ClaimVerdict) -> dict[str, Any]:
     """What the claim shows, and what more seeds would add."""
     outlook = verdict.outlook
-    power_by_seeds = {option.seeds: option.chance for option in outlook.options} if outlook and outlook.claims else {}
+    power_by_seeds = (
+        {option.seeds: option.chance for option in outlook.options} if outlook and not verdict.is_interim else {}
+    )
     return {
         "label": format_verdict_headline(verdict),
         "shown": " ".join(f"{evidence.text}." for evidence in list_joint_evidence(verdict)),
@@ -133,7 +135,7 @@ def _build_advice_columns(verdict: ClaimVerdict) -> dict[str, Any]:
 
 def _build_precision_columns(verdict: ClaimVerdict) -> dict[str, float | None]:
     """The difference that the power refers to, and the half widths with new seeds, in the unit of the weakest test."""
-    options = verdict.outlook.options if verdict.outlook and verdict.outlook.claims else ()
+    options = verdict.outlook.options if verdict.outlook and not verdict.is_interim else ()
     half_widths = {option.seeds: option.half_width for option in options}
     stated = options[0].difference if options else None
     return {

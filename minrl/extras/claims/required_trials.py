@@ -11,9 +11,8 @@ from rich.console import Console
 
 from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue
 from minrl.analysis.claims.claims_file import find_claims_file, load_claims
-from minrl.analysis.claims.findings import select_runs_for_test
 from minrl.analysis.claims.roles import assign_roles
-from minrl.analysis.compare.selection import format_axis_suffix
+from minrl.analysis.compare.selection import check_comparable_settings, format_axis_suffix, select_compared_runs
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.runs.comparability import list_varied_settings
 from minrl.analysis.runs.planned import PlannedRun, build_planned_runs
@@ -85,7 +84,8 @@ def _find_claim_trials(claim: Claim, runs: Runs, catalogue: ClaimCatalogue, erro
     tests = [(owner, test) for owner in filter(None, (claim, catalogue.gain)) for test in (*owner.tests, *owner.beside)]
     for owner, test in tests:
         try:
-            selection = select_runs_for_test(runs, catalogue, owner, test)
+            selection = select_compared_runs(runs, *catalogue.list_sides(test), test.at, catalogue.reference)
+            check_comparable_settings(runs, selection, owner.may_differ or (), accept=False)
             if absent := selection.absent:
                 hint = did_you_mean(absent[0], runs.variants)
                 raise ConfigError(f"there is no trial of {', '.join(absent)}{format_axis_suffix(test.at)}{hint}")

@@ -15,10 +15,12 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
+from minrl.analysis.compare.choice_effects import LOG_SUFFIX
 from minrl.analysis.compare.compared_runs import has_training_logs
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.provenance import read_hashed_problem_ids, read_problem_set_hashes, read_provenance
 from minrl.analysis.compare.reward_parts import find_reward_components
+from minrl.analysis.compare.rivals import measure_scores
 from minrl.analysis.compare.same_measure import ACC_METRIC
 from minrl.analysis.compare.same_problems import MAX_UNSHARED_SHARE
 from minrl.analysis.imports.baseline_file import (
@@ -28,6 +30,7 @@ from minrl.analysis.imports.baseline_file import (
     has_baseline_format,
 )
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_metrics
+from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.evaluation_settings import (
     is_length_limit,
     is_numeric_eval_setting,
@@ -36,6 +39,7 @@ from minrl.analysis.measures.evaluation_settings import (
     is_training_length,
 )
 from minrl.analysis.measures.headlines import choose_primary_endpoints, choose_table_endpoints, is_measured_by
+from minrl.analysis.measures.metric_aliases import find_metrics_named_like
 from minrl.analysis.measures.name_words import is_result_metric
 from minrl.analysis.measures.number_format import format_metric_value
 from minrl.analysis.measures.statuses import FAILED_STATUSES, CompletionStatus, find_run_statuses
@@ -46,8 +50,9 @@ from minrl.core import keys, run_score
 from minrl.core.errors import ConfigError
 from minrl.core.guessed_verdicts import GUESSED_KEYS
 from minrl.core.outputs import write_output
-from minrl.core.values import join_truncated, pluralize
-from minrl.extras.gate.requirements import compute_margin_power, find_other_benchmarks
+from minrl.core.values import format_axis_values, join_truncated, pluralize
+from minrl.extras.gate.new_runs import find_other_benchmarks
+from minrl.extras.gate.requirements import compute_margin_power
 
 _STUDY_FILE_KEYS = ("study_files", "main", "stated")  # what a study file adds to the metadata
 _CHECKED_METRICS = (
@@ -62,18 +67,20 @@ _INCOMPLETE = "a baseline needs complete runs, and"
 def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: Sequence[str] = ()) -> list[str]:
     """Writes the curves of a variant's main result and of `metrics`. Returns lines on the margins that suit it.
 
-    Raises `ConfigError` if `path` is another kind of file, if the variant has runs at several values of an axis, or
-    fewer than two, and if a run is not complete.
+    Raises `ConfigError` if `path` is another kind of file, if the variant has runs at several values of an axis without
+    a best value, or fewer than two, and if a run is not complete.
     """
     if path.suffix.lower() != ".json" or (path.exists() and not has_baseline_format(path)):
         raise ConfigError(f"--save-baseline {path} must be a new file that ends in .json, or an earlier baseline")
     runs = comparisons.runs.select([variant])
     _check_baseline_runs(runs, find_run_statuses(comparisons.histories), variant)
     endpoints = list(
-        map(comparisons.resolve_endpoint, [*metrics, *(choose_primary_endpoints(runs) or choose_table_endpoints(runs))])
+        map(
+            comparisons.endpoints.resolve, [*metrics, *(choose_primary_endpoints(runs) or choose_table_endpoints(runs))]
+        )
     )
     for name in endpoints:
-        comparisons.get_endpoint_definition(name)  # raises for an unknown metric
+        comparisons.endpoints.define(name)  # raises for an unknown metric
     saved_keys = _choose_metrics(comparisons, runs, endpoints)
     first_run = read_provenance(runs)[runs.runs["run_id"].iloc[0]]
     settings = _find_shared_settings(runs)
@@ -90,23 +97,41 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
         "only_benchmark": first_run.only_benchmark,
         "had_training_logs": first_run.had_training_logs or has_training_logs(runs),
         "settings": settings,
+        **({"luck": luck} if (luck := _measure_luck(comparisons, variant, saved_keys)) else {}),
         "problem_ids": _build_problem_id_records(runs, saved_keys),
         "runs": [_build_run_record(row, runs, saved_keys, settings) for row in runs.runs.to_dict("records")],
     }
     text = json.dumps(content, indent=1, ensure_ascii=False, allow_nan=False)
     write_output(path, re.sub(r"\[\n[-\d\s,.e+nul]+\]", lambda match: json.dumps(json.loads(match[0])), text) + "\n")
-    saved = f"Saved {pluralize(len(runs.runs), 'run')} of {variant} as the baseline {path.stem} in {path}"
+    choice = comparisons.best and comparisons.best.by_variant.get(variant)
+    at_best = f" at its best {' and '.join(format_axis_values(choice.values))}" if choice and choice.values else ""
+    saved = f"Saved {pluralize(len(runs.runs), 'run')} of {variant}{at_best} as the baseline {path.stem} in {path}"
     return [
         f"{saved}: {join_truncated(saved_keys, 6)}.",
         *_describe_suitable_margins(comparisons, variant, endpoints[0], len(runs.runs)),
     ]
 
 
+def _measure_luck(comparisons: Comparisons, variant: str, saved_keys: Sequence[str]) -> dict[str, float]:
+    """How much the choice of the variant's values has raised each endpoint that the file will have."""
+    if comparisons.choices is None or variant not in comparisons.choices.by_variant:
+        return dict(comparisons.runs.declared.luck.get(variant, {}))
+    rivals, endpoints = comparisons.choices.by_variant[variant].rivals, comparisons.at_all_values().endpoints
+    luck = {}
+    for name in (*ENDPOINTS, *saved_keys, *[BENCHMARK_MEAN] * bool(endpoints.benchmarks)):
+        if name == BENCHMARK_MEAN or any(is_measured_by(key, [name]) for key in saved_keys):
+            scores = measure_scores(endpoints.runs, name, endpoints.define(name))
+            luck[name] = rivals.estimate_luck(scores)
+            if find_metrics_named_like("kl", [scores.endpoint.key]):
+                luck[name + LOG_SUFFIX] = rivals.estimate_luck(scores._replace(is_log=True))
+    return {name: value for name, value in luck.items() if value and isfinite(value)}
+
+
 def _choose_metrics(comparisons: Comparisons, runs: Runs, endpoints: Sequence[str]) -> list[str]:
     """The metrics behind the endpoints `endpoints`, and all that the conditions and the gate read."""
     shown = [
         *endpoints,
-        *comparisons.benchmarks.values(),
+        *comparisons.endpoints.benchmarks.values(),
         *find_benchmark_metrics(runs).values(),
         "score",
         "final_score",
@@ -124,8 +149,8 @@ def _choose_metrics(comparisons: Comparisons, runs: Runs, endpoints: Sequence[st
         if last_steps[last_steps.index.isin(needed)].max() < last_steps.max():  # it shows the length of training
             needed.add(str(last_steps.idxmax()))
     needed.update(_CHECKED_METRICS)
-    if not comparisons.measure.is_share:
-        needed.update(comparisons.get_endpoint_definition(name).key for name in (*endpoints, "score"))
+    if not comparisons.endpoints.measure.is_share:
+        needed.update(comparisons.endpoints.define(name).key for name in (*endpoints, "score"))
         needed.update((run_score.FINAL + keys.SCORE, *GUESSED_KEYS))
     predicates = [is_problem_count, is_training_length, is_numeric_eval_setting, is_sampling_setting]
     if runs.has_one_step:
@@ -211,9 +236,9 @@ def _build_run_record(
 
 
 def _describe_suitable_margins(comparisons: Comparisons, variant: str, endpoint: str, num_runs: int) -> list[str]:
-    sd, scale = comparisons.variant_sd(variant, endpoint), comparisons.display_scale(endpoint)
+    sd, scale = comparisons.variant_sd(variant, endpoint), comparisons.endpoints.find_scale(endpoint)
     mean, spread = (format_metric_value(value, scale, 3) for value in (comparisons.variant_mean(variant, endpoint), sd))
-    lines = [f"{comparisons.get_endpoint_definition(endpoint).label}: mean {mean}, standard deviation {spread}."]
+    lines = [f"{comparisons.endpoints.define(endpoint).label}: mean {mean}, standard deviation {spread}."]
     table = comparisons.runs.runs[comparisons.runs.runs["variant"] == variant]
     seeds = dict(zip(table["run_id"], table["seed"], strict=True))
     collapsed_seeds = [str(seed) for run, seed in seeds.items() if run in comparisons.collapses.by_run]

@@ -18,13 +18,11 @@ from minrl.analysis.compare.json_record import (
 from minrl.analysis.compare.notes import NoteKind, exclude_note_kinds
 from minrl.analysis.runs import Runs
 from minrl.core.errors import ConfigError
+from minrl.extras.gate.lines import format_requirement_result, list_requirement_warnings, suggest_gate_next_step
 from minrl.extras.gate.requirements import (
     GateOutcome,
     RequirementResult,
     combine_gate_outcomes,
-    format_requirement_result,
-    list_requirement_warnings,
-    suggest_gate_next_step,
 )
 
 

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from minrl.analysis.compare.choosing import find_best_values
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.searches import list_searched_axes
@@ -81,7 +82,7 @@ def _find_error(spec: SweepSpec, runs_dir: Path) -> ConfigError | None:
 
 def list_best_settings(spec: SweepSpec, runs: Runs) -> dict[str, list[str]]:
     """The settings of each variant, followed by its best values."""
-    best = Comparisons([runs], checks=False).find_best_values(list_searched_axes(runs))
+    best = find_best_values(Comparisons([runs], checks=False).at_all_values().endpoints, list_searched_axes(runs))
     choices = {} if best is None else best.by_variant
     settings = {label: list(map(str, overrides)) for label, overrides in spec.variants.items()}
     for label, choice in choices.items():

@@ -110,7 +110,7 @@ def measure_seed_noise(runs: Runs) -> SeedNoise | None:
     Entropy and KL get the high end of the assumed range if the runs have no ratios of them.
     """
     comparisons = Comparisons([runs], checks=False, warns=True)
-    if not comparisons.measure.is_share:  # the forecast is in points, which a score does not have
+    if not comparisons.endpoints.measure.is_share:  # the forecast is in points, which a score does not have
         return None
     accuracy_sd, df = _compute_pooled_sd(comparisons, STEADY_SCORE)
     if df < MIN_DF or not accuracy_sd:

@@ -31,7 +31,7 @@ def test_a_table_without_settings_is_compared_with_grpo(minrl: Minrl) -> None:
     [
         ("raftpp", "accuracy >= -0.1", 0, "shown"),
         ("reinforce", "accuracy >= -0.05", 3, "the opposite is shown"),
-        ("raftpp", "accuracy >= -0.04", 4, "new seeds of both would give"),
+        ("raftpp", "accuracy >= -0.04", 4, "new seeds of raftpp and grpo would give"),
         ("reinforce", "accuracy <= 0", 0, "shown"),
     ],
 )

@@ -6,12 +6,12 @@ from scipy import stats
 
 from minrl.analysis.compare.baseline_table import (
     compare_with_baseline,
-    format_difference_rows,
     list_table_notes,
 )
 from minrl.analysis.compare.brief import describe_answer
 from minrl.analysis.compare.comparisons import Comparisons, compare_variants
 from minrl.analysis.statistics.score_drops import collapse_rate_upper_bound
+from tests.analysis.compare.detail_rows import tabulate_details
 from tests.analysis.single import imported
 
 NAMES = {"old": "old", "new": "new"}
@@ -39,7 +39,7 @@ def test_the_row_counts_collapses_and_the_difference_is_also_given_without_them(
     new = [0.65, 0.64, 0.02, 0.66, 0.66]
     columns = compare_with_baseline(Comparisons([study(new)]), "old")
     difference = columns[0].ranked[0].difference
-    assert format_difference_rows(columns, NAMES)[1][1][-1] == "1 of 5 collapsed"
+    assert tabulate_details(Comparisons([study(new)]), "old")[1][1][-1] == "1 of 5 collapsed"
     assert difference.effect == pytest.approx(np.mean(new) - np.mean(OLD))
     assert difference.without_collapsed.p == pytest.approx(stats.ttest_rel(np.delete(new, 2), np.delete(OLD, 2)).pvalue)
     assert difference.runs.query("collapsed")["run_id"].tolist() == ["new-2"]

@@ -12,7 +12,6 @@ from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.compare.baseline_table import (
     compare_with_baseline,
-    format_difference_rows,
     list_all_variants,
     list_table_notes,
 )
@@ -27,6 +26,7 @@ from minrl.analysis.runs import Runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.extras.gate import requirements
+from tests.analysis.compare.detail_rows import tabulate_details
 from tests.analysis.conftest import ACCURACY, ENTROPY, KL, SCORE, Planted
 
 NAMES = {name: name for name in ("old", "new", "other")}
@@ -74,7 +74,7 @@ def test_a_variant_whose_runs_all_diverged_comes_last_and_has_no_star(planted: P
     assert new.difference.low > 0
     assert (new.is_clear, new.is_in_doubt, new.difference.doubt) == (False, True, Doubt.failed_runs)
     assert describe_difference(new).verdict == f"depends on {Doubt.failed_runs}"
-    head, rows = format_difference_rows(compare_with_baseline(Comparisons([runs]), "old")[:1], NAMES)
+    head, rows = tabulate_details(Comparisons([runs]), "old", 1)
     assert (head[-1], rows[-1][0], rows[-1][-1]) == ("runs", "new", "10 diverged")
     assert "*" not in rows[-1][1]
     assert "failed runs" in describe_baseline_differences(runs, "old")
@@ -143,7 +143,7 @@ def test_variants_with_other_seeds_or_without_runs_keep_their_rows(planted: Plan
     gone = (table["variant"] == "planned") | ((table["variant"] == "other") == (table["seed"] < 3))
     runs = without(runs, list(table.loc[gone, "run_id"]))
     columns = compare_with_baseline(Comparisons([runs], list_all_variants([runs], "old")), "old")
-    _, rows = format_difference_rows(columns[:1], {**NAMES, "planned": "planned"})
+    _, rows = tabulate_details(Comparisons([runs], list_all_variants([runs], "old")), "old", 1)
     by_variant = {each.difference.of: each.difference for each in columns[0].ranked}
     assert [(by_variant[name].method, by_variant[name].counts) for name in ("new", "other")] == [
         ("paired", (3, 3)),
@@ -272,7 +272,7 @@ def test_every_run_and_variant_of_a_damaged_study_is_used_or_named(planted: Plan
     if reason is not None:
         assert all(variant in reason for variant in variants)
         return
-    _, rows = format_difference_rows(columns, NAMES)
+    _, rows = tabulate_details(Comparisons([runs], list_all_variants([runs], "old")), "old")
     assert sorted(row[0] for row in rows) == variants
     marks = {row[0]: row[-1] if len(row) > len(columns) + 1 else "" for row in rows}
     for difference in (each.difference for column in columns for each in column.ranked):

@@ -11,6 +11,7 @@ from minrl.analysis.compare.comparisons import Comparisons, compare_variants
 from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.extras.gate import requirements
+from minrl.extras.gate.lines import format_requirement_result
 
 TOKENS = XAxis.generated_tokens
 
@@ -55,4 +56,4 @@ def test_a_requirement_fails_between_distant_evaluations() -> None:
         Comparisons(study(8), budget=TOKENS), "cheap", "dear", [requirements.parse_requirement("score >= 0")]
     )
     assert tested.answer is requirements.GateOutcome.opposite
-    assert "evaluation.every" in requirements.format_requirement_result(tested)[0]
+    assert "evaluation.every" in format_requirement_result(tested)[0]

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.interval_width import WidthAnalyzer, WidthBreakdown
+from minrl.analysis.compare.interval_width import WidthAnalyzer, WidthBreakdown, describe_evaluation_noise
 from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.evaluations import RecordedEvaluations, compute_problem_differences
 from minrl.analysis.runs.archive import read_archive
@@ -52,17 +52,17 @@ def recorded(empty_store: Store, tmp_path: Path) -> Store:
 
 def test_noise_and_its_remedy_are_reported_for_a_sweep_and_an_archive(recorded: Store, tmp_path: Path) -> None:
     runs = load_sweep_runs(recorded.uri, "ours")
-    advice = Comparisons([runs]).describe_evaluation_noise(["mine"], "grpo")
+    advice = describe_evaluation_noise(Comparisons([runs]), ["mine"], "grpo")
     assert advice is not None
     assert (
         "of the variance behind this interval is evaluation noise: `minrl reevaluate ours` would remove 88%" in advice
     )
     write_archive(tmp_path / "ours.zip", [runs])
-    archived = Comparisons(read_archive(tmp_path / "ours.zip")).describe_evaluation_noise(["mine"], "grpo")
+    archived = describe_evaluation_noise(Comparisons(read_archive(tmp_path / "ours.zip")), ["mine"], "grpo")
     assert archived == advice.replace("`minrl reevaluate ours`", "64 responses to each problem")
     for run_id in runs.runs["run_id"]:
         recorded.client.log_metric(run_id, "evaluations/k-64/final/all/average_at_64", 0.5, step=8)
-    evaluated = Comparisons([load_sweep_runs(recorded.uri, "ours")]).describe_evaluation_noise(["mine"], "grpo")
+    evaluated = describe_evaluation_noise(Comparisons([load_sweep_runs(recorded.uri, "ours")]), ["mine"], "grpo")
     assert evaluated == advice.replace("`minrl reevaluate ours`", "their evaluation k-64")
 
 
@@ -84,7 +84,7 @@ def test_runs_without_recorded_responses_get_no_noise_advice(empty_store: Store)
         for variant in ("grpo", "mine"):
             accuracy = {keys.val_key(keys.VAL_ALL, keys.average_at(K)): {8: 0.1 * seed}}
             empty_store.trial("ours", variant, seed, accuracy)
-    assert Comparisons([load_sweep_runs(empty_store.uri, "ours")]).describe_evaluation_noise(["mine"], "grpo") is None
+    assert describe_evaluation_noise(Comparisons([load_sweep_runs(empty_store.uri, "ours")]), ["mine"], "grpo") is None
 
 
 def test_shared_sampling_noise_cancels_in_a_difference() -> None:

@@ -5,13 +5,14 @@ import pytest
 from scipy import stats
 
 from benchmarks.few_seeds import compare_final_scores
-from minrl.analysis.compare.advice import NextStep, NextStepKind, suggest_next_step
+from minrl.analysis.compare.advice import NextStep, NextStepKind, SeedSupply, advise_on_difference, suggest_next_step
 from minrl.analysis.compare.difference import PairedDifference
-from minrl.analysis.compare.more_seeds import StudyDesign, design_follow_up, forecast_new_seeds, format_plus_minus
+from minrl.analysis.compare.more_seeds import StudyDesign, design_follow_up, format_plus_minus
 from minrl.analysis.compare.ranking import apply_holm_correction
 from minrl.analysis.statistics.looks import PlannedLooks
 from minrl.analysis.statistics.means import estimate_mean
 from minrl.extras.gate import requirements
+from minrl.extras.gate.lines import suggest_gate_next_step
 
 SD = 0.02  # of a pair's difference
 
@@ -22,7 +23,7 @@ def study(seeds: int, sd: float, mean: float = 0.0) -> PairedDifference:
 
 
 def step_of(difference: PairedDifference, seconds: float | None = None) -> NextStep:
-    step = suggest_next_step(apply_holm_correction([difference])[0], seconds)
+    step = suggest_next_step(apply_holm_correction([difference])[0], SeedSupply(seconds))
     assert step is not None
     return step
 
@@ -39,7 +40,7 @@ def test_new_seeds_give_the_printed_half_width_on_average(first: int) -> None:
 
 def test_the_chance_is_the_rate_of_stars_at_two_points() -> None:
     rng = np.random.default_rng(0)
-    for each in forecast_new_seeds(study(200, SD), None):
+    for each in advise_on_difference(study(200, SD)).options:
         p = stats.ttest_1samp(rng.normal(0.02, SD, (20_000, each.seeds)), 0, axis=1, alternative="greater").pvalue
         assert (each.difference, each.chance) == pytest.approx((0.02, np.mean(p <= 0.025)), abs=0.01)
 
@@ -53,9 +54,7 @@ def test_the_power_of_equivalence_is_its_rate_without_a_difference() -> None:
 
 def test_the_chance_of_the_gate_is_the_rate_at_which_an_unchanged_trainer_passes() -> None:
     requirement = requirements.parse_requirement("accuracy >= -0.015")
-    tested = requirements._with_seed_forecasts(
-        requirements.decide_requirement(requirement, study(200, SD, -0.015)), 1, None
-    )
+    tested = suggest_gate_next_step(requirements.decide_requirement(requirement, study(200, SD, -0.015)))
     new = np.random.default_rng(0).normal(0, SD, (20_000, 10))
     real = np.mean(stats.ttest_1samp(new, -0.015, axis=1, alternative="greater").pvalue <= 0.05)
     assert (tested.chances[-1].difference, tested.chances[-1].chance) == pytest.approx((0.015, real), abs=0.01)
@@ -64,7 +63,7 @@ def test_the_chance_of_the_gate_is_the_rate_at_which_an_unchanged_trainer_passes
 @pytest.mark.parametrize(("margin", "action"), [(-0.02, NextStepKind.new_seeds), (-0.002, NextStepKind.stop)])
 def test_the_gate_advises_new_seeds_only_if_they_can_resolve_the_margin(margin: float, action: NextStepKind) -> None:
     tested = requirements.decide_requirement(requirements.Requirement("accuracy", True, margin), study(4, SD, margin))
-    step = requirements.suggest_gate_next_step(requirements._with_seed_forecasts(tested, 1, None))
+    step = suggest_gate_next_step(tested)
     assert step is not None
     assert (step.action, "± 1.5 points" in step.text) == (action, True)  # 2.262 x 2 / sqrt(10) x 0.973 / 0.921
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from minrl.analysis.compare.baseline_table import EndpointColumn, build_difference_tables, compare_with_baseline
+from minrl.analysis.compare.baseline_table import compare_with_baseline
 from minrl.analysis.compare.brief import describe_answer
 from minrl.analysis.compare.comparisons import Comparisons, PairedDifference, compare_variants
 from minrl.analysis.compare.ranking import AdjustedDifference, rank_variants
@@ -54,13 +54,6 @@ def test_the_answer_is_only_about_tested_differences(gains: dict[str, float], ex
         seeds = range(2 if name == "few" else 5)
         scores |= {(name, seed): {"accuracy": 0.4 + gain + noise[seed]} for seed in seeds}
     assert describe_answer(compare_with_baseline(Comparisons([imported(scores)]), "grpo")).startswith(expected)
-
-
-def test_a_table_that_is_split_keeps_the_order_of_its_rows() -> None:
-    first = EndpointColumn("late accuracy", 0.3, [ranked("a", 0.02, 0.01), ranked("b", 0.01, 0.01)])
-    second = EndpointColumn("late entropy", 0.1, [ranked("b", 0.4, 0.01), ranked("a", 0.2, 0.01)])
-    tables = build_difference_tables([first, second], NAMES, most=1)
-    assert [[row[0] for row in table.rows] for table in tables] == [["GRPO", "RAFT", "RAFT++"]] * 2
 
 
 def test_a_ranking_keeps_each_difference_and_corrects_p_for_all() -> None:

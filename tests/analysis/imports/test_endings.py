@@ -73,6 +73,7 @@ def imported(minrl: Minrl, folder: Path, changed):
     [
         ("loss", range(15, 21), "diverged"),
         ("grad_norm", range(15, 21), "diverged"),
+        ("loss", range(21), "diverged"),
         ("accuracy", [20], "ended early"),
         ("grad_norm", [20], "complete"),  # a single overflow
         ("loss", [3, 4, 20], "complete"),  # it has recovered before

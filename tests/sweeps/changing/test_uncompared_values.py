@@ -68,11 +68,25 @@ def test_the_best_value_has_crashed(search, seed):
     assert search.read_result("--of", "mine", "--require", "score >= 0.02")["verdict"] == "undecided"
 
 
-def test_a_value_that_has_diverged_is_no_lucky_rival(search):
+@pytest.mark.parametrize("key", ["search", "axes"])
+def test_a_value_that_has_diverged_is_no_lucky_rival(search, key):
     fault = '[ "$4" = mine ] && score=$((score + 40 * ($3 - 1)))\n[ "$4 $3 $2" = "mine 4 3" ] && loss=NaN'
-    search.submit_file(SEARCH | {"seeds": [0, 1, 2, 3, 4]}, fault, codes=(0, 1))
+    seeds = {"seeds": [0, 1, 2, 3, 4]}
+    content = SEARCH if key == "search" else {"variants": VARIANTS, "axes": {"lr": [2, 4]}}
+    search.submit_file(content | seeds, fault, codes=(0, 1))
     result = search.read_result()
     assert (result["verdict"], result["luck"]) == ("above", 0)
+    search.submit_file({"variants": VARIANTS, "axes": {"lr": [2]}} | seeds, fault)
+    result = search.read_result()
+    assert (result["verdict"], result["luck"]) == ("above", 0)
+
+
+def test_a_sweep_is_pooled_with_one_that_holds_its_axis_at_a_value(search):
+    search.submit_file({"variants": VARIANTS, "axes": {"lr": [2, 4]}, "seeds": [0, 1, 2]})
+    held = {name: values | {"lr": 2} for name, values in VARIANTS.items()}
+    search.submit_file({"name": "held", "variants": held, "seeds": [3, 4]})
+    result = search.read_result("held")
+    assert (result["n_of"], result["n_against"]) == (5, 5)
 
 
 def test_a_search_by_a_metric_that_no_trial_has_is_an_error(search):

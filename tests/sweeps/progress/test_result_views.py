@@ -150,7 +150,7 @@ def test_a_diverged_run_keeps_its_last_score_and_has_the_worst_in_tuning(tmp_pat
     assert compare(sweep).values("raft", "steady_score").tolist() == [-11, -8, -8]
     comparisons = compare(sweep)
     name = comparisons.choose_deciding_endpoint()
-    scores = measure_scores(comparisons.runs, name, comparisons.get_endpoint_definition(name))
+    scores = measure_scores(comparisons.runs, name, comparisons.endpoints.define(name))
     assert list(scores.by_run.values()) == [-8, -8, -8, -12, -8, -8]
 
 
@@ -206,7 +206,7 @@ def test_names_without_a_rule(marks: Path) -> None:
 
 def test_a_k_that_was_not_measured_is_rejected(answers: Path) -> None:
     with pytest.raises(ConfigError, match=r"pass@8.*pass@2, pass@4"):
-        compare(answers).resolve_endpoint("pass@8")
+        compare(answers).endpoints.resolve("pass@8")
 
 
 @pytest.mark.parametrize(("share", "is_reported"), [(0.75, True), (0.5, False)])

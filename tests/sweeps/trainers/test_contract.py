@@ -330,6 +330,14 @@ def test_metrics_that_turn_nan_for_good_are_a_divergence(tmp_path, code):
     assert (status.state, "step 3" in status.reason, sweep.scores) == (LifecycleState.diverged, True, {1: 0.5, 2: 0.5})
 
 
+@pytest.mark.parametrize(
+    ("metric", "state"),
+    [("loss=float('nan')", "diverged"), ("grad_norm=None", "done"), ("kl=float('nan')", "done")],
+)
+def test_a_metric_that_is_nan_from_the_start(tmp_path, metric, state):
+    assert Sweep(tmp_path, f"log([1, 2, 3], {metric})").run().state == state
+
+
 def test_one_step_with_nan_is_not_a_divergence(tmp_path):
     assert (
         Sweep(tmp_path, "log([1], loss=1); log([2], loss=float('nan')); log([3], loss=1)").run().state
