@@ -151,7 +151,7 @@ def check_unquoted_value(key: str, value: str, where: str) -> None:
 
 def config_to_dict(config: TrialConfig) -> dict[str, Any]:
     """The configuration as nested dictionaries, with enumerations as text. This is written to config.yaml."""
-    content = cast(dict[str, Any], _to_plain_data(config))
+    content = cast(dict[str, Any], to_plain_data(config))
     if config.model.path is not None:
         content["model"] = {name: value for name, value in content["model"].items() if name not in TOY_SIZE_SETTINGS}
     return content
@@ -200,7 +200,7 @@ def _drop_defaults(content: dict[str, Any], defaults: Any) -> dict[str, Any]:
             continue
         if is_dataclass(default) and isinstance(content[key], dict):
             changed[key] = _drop_defaults(content[key], default)
-        elif repr(content[key]) == repr(_to_plain_data(default)):
+        elif repr(content[key]) == repr(to_plain_data(default)):
             del changed[key]
     return changed
 
@@ -217,14 +217,14 @@ def flatten_config_dict(content: Mapping[str, Any]) -> dict[str, str | int | flo
     return {key: value if isinstance(value, scalar) else str(value) for key, value in values.items()}
 
 
-def _to_plain_data(value: Any) -> Any:
+def to_plain_data(value: Any) -> Any:
     """A deep copy as plain dictionaries, lists and values."""
     if is_dataclass(value) or isinstance(value, Mapping):
         items = value.items() if isinstance(value, Mapping) else vars(value).items()
         # Most items are scalars, for which the call would take ten times as long as this test.
-        return {key: item if type(item) in _SCALAR_TYPES else _to_plain_data(item) for key, item in items}
+        return {key: item if type(item) in _SCALAR_TYPES else to_plain_data(item) for key, item in items}
     if isinstance(value, list | tuple):
-        return [_to_plain_data(item) for item in value]
+        return [to_plain_data(item) for item in value]
     return value.name if isinstance(value, Enum) else value
 
 

@@ -10,8 +10,9 @@ with `mask_for_name`. A hash that leaves the runs folder is made from masked set
 import ast
 import json
 import re
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Hashable, Mapping
 from contextlib import suppress
+from functools import lru_cache
 from typing import Any, cast
 from urllib.parse import quote, quote_plus, unquote, unquote_plus
 
@@ -21,6 +22,7 @@ from minrl.core.secret_names import NO_SECRET, Suspicion, is_secret, looks_like_
 MASK = "MASKED"  # a plain word in YAML, in overrides, in the shell and in Markdown
 _MIN_KNOWN_LENGTH = 3  # a shorter secret would match any text
 _MAX_PLAIN_LENGTH = 256  # a longer value in a text is masked without a look, so that no text is scanned many times
+_MAX_CACHED_LENGTH = 2000  # a prompt is shorter, and a log is longer
 # In a plan, their keys are labels and no names of settings.
 _LABELLED_SECTIONS = ("variants", "settings.inputs", "evaluations", "trials.evaluations", "trials.results")
 _HASHED_MASK = re.compile(rf"{MASK}-[0-9a-f]{{4,}}")
@@ -123,6 +125,25 @@ def _format_mask(secret: str, is_certain: bool) -> str:
 
 
 def _replace_secrets(value: Any, name: str, replace: _Replace, known: Collection[str]) -> Any:
+    is_short = isinstance(value, int | float | None) or (isinstance(value, str) and len(value) <= _MAX_CACHED_LENGTH)
+    if is_short and not known and not _has_secret(value, name):
+        return value
+    return _search_and_replace(value, name, replace, known)
+
+
+@lru_cache(maxsize=16384, typed=True)  # the trials of a sweep share most settings
+def _has_secret(value: str | float | None, name: str) -> bool:
+    secrets: list[str] = []
+
+    def collect(secret: str, is_certain: bool) -> str:
+        secrets.append(secret)
+        return MASK
+
+    _search_and_replace(value, name, collect, ())
+    return bool(secrets)
+
+
+def _search_and_replace(value: Any, name: str, replace: _Replace, known: Collection[str]) -> Any:
     if name == "axes":
         return _replace_secrets(value, "", lambda secret, is_certain: replace(secret, False), known)
     if isinstance(value, Mapping):
@@ -153,7 +174,8 @@ def _replace_secrets(value: Any, name: str, replace: _Replace, known: Collection
     return _replace_in_text(value, replace, known) if isinstance(value, str) else value
 
 
-def _join_names(parent: str, key: object) -> str:
+@lru_cache(maxsize=16384, typed=True)
+def _join_names(parent: str, key: Hashable) -> str:
     if not re.fullmatch(r"[\w.+-]+", str(key)):  # no name of a setting, but a label such as "module token_reward"
         return parent
     return "axes" if key == "axes" else f"{parent}.{key}".removeprefix(".")

@@ -3,7 +3,6 @@
 Two trials are the same if their recipes do not differ. Ids play no part in this, so defaults and presets can change.
 """
 
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache, cached_property
@@ -18,7 +17,6 @@ from minrl.config.trainings import TRAINING_SEPARATOR, iter_trainings, list_unla
 from minrl.core.file_hashes import hash_json
 from minrl.core.masking import mask_certain_secrets, mask_secrets
 from minrl.core.package import stored_name
-from minrl.core.secret_names import Suspicion, rate_name
 from minrl.core.values import format_scalar, is_lossless_to_format
 from minrl.records.environment import TrialEnvironment
 from minrl.records.hidden_edits import find_hidden_edits, read_hidden_edits
@@ -30,7 +28,6 @@ from minrl.trainer.recording.content_hashes import pretrained_model_hash
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX, hash_trial_inputs
 
 MODEL_INPUT = "model.path"  # the label of a model's folder among the inputs
-_PLAIN_TEXT = re.compile(r"\w{0,19}")  # no assignment, no address, and too short for a key of a known form
 _FUNCTION_SETTINGS = ("task.reward", "task.correct_by", "task.tools", "task.environment")
 _masked_sections: dict[str, Mapping[str, Any]] = {}  # by their name and content
 
@@ -104,6 +101,8 @@ def diff_settings(stored: Recipe, planned: Recipe) -> dict[str, tuple[Any, Any]]
     A parameter that is not set has its default. Two paths are equal if they name the same content. An archive has
     only the mask of a guessed secret, whose hash shows whether it is the planned value.
     """
+    if stored.config == planned.config and not stored.former:
+        return {}
     differences = _diff_values(stored.settings, stored, planned)
     if stored.former:
         former = {key: value for key, value in stored.former.items() if key in stored.settings}
@@ -147,17 +146,11 @@ def hash_recipe(recipe: Recipe) -> str:
     """
     settings = {**recipe.rules.defaults, **recipe.settings}
     named = {
-        key: mask_setting(key, _normalize(key, value, recipe, recipe))
+        key: mask_secrets(_normalize(key, value, recipe, recipe), key)
         for key, value in settings.items()
         if not _is_harmless(key, recipe)
     }
     return hash_json([named, sorted(recipe.inputs.values())])
-
-
-def mask_setting(key: str, value: Any) -> Any:
-    """`mask_secrets`, but quick for the many settings that cannot have a secret."""
-    is_plain = isinstance(value, int | float | None) or (isinstance(value, str) and _PLAIN_TEXT.fullmatch(value))
-    return value if is_plain and rate_name(key) is Suspicion.none else mask_secrets(value, key)
 
 
 def replace_paths_by_hashes(key: str, value: Any, recipe: Recipe) -> Any:

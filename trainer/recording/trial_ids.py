@@ -7,8 +7,9 @@ It is a hash only so that processes which plan the same trial at the same time c
 from typing import Any
 
 from minrl.config import TrialConfig, needs_base_training
-from minrl.config.compose import config_to_dict
+from minrl.config.compose import to_plain_data
 from minrl.core.file_hashes import hash_json
+from minrl.core.masking import mask_secrets
 from minrl.records.result_versions import RESULTS_VERSION, SFT_VERSION, toy_training_version
 from minrl.trainer.custom_code.task_loading import (
     canonical_task_name,
@@ -25,14 +26,14 @@ from minrl.trainer.custom_code.trial_hashes import (
 )
 from minrl.trainer.recording.content_hashes import hash_path_contents, pretrained_model_hash
 from minrl.trainer.recording.input_hashes import list_data_paths
-from minrl.trainer.recording.recipes import Recipe, build_recipe, hash_recipe, mask_setting, replace_paths_by_hashes
+from minrl.trainer.recording.recipes import Recipe, build_recipe, hash_recipe, replace_paths_by_hashes
 
 TRIAL_ONLY_SETTINGS = ("lora_rank", "lora_alpha", "lora_merge", "others")  # of the model; no base model depends on them
 
 
 def name_trial(recipe: Recipe) -> str:
     """16 hex digits. Trials that differ only in harmless settings, such as their length, get different names, too."""
-    harmless = {key: mask_setting(key, value) for key, value in recipe.settings.items() if key in recipe.rules.harmless}
+    harmless = {key: mask_secrets(value, key) for key, value in recipe.settings.items() if key in recipe.rules.harmless}
     return hash_json([hash_recipe(recipe), harmless, RESULTS_VERSION])
 
 
@@ -61,7 +62,7 @@ def base_model_hash(config: TrialConfig) -> str:
     pretrained_hash = pretrained_model_hash(config.model)
     if pretrained_hash is not None and not needs_base_training(config.model):
         return pretrained_hash
-    model = config_to_dict(config)["model"]
+    model = to_plain_data(config.model)
     if pretrained_hash is None:
         shape = {key: value for key, value in model.items() if key not in ("path", "sft", *TRIAL_ONLY_SETTINGS)}
         shape["vocab_size"] = None  # the ids of stored base models include it
@@ -79,8 +80,8 @@ def _describe_demonstrations(config: TrialConfig) -> dict[str, Any]:
     task = config.task
     data = Recipe(config, {label: hash_path_contents(path) for label, path in list_data_paths(config).items()})
     params = {
-        name: mask_setting(f"task.params.{name}", replace_paths_by_hashes(f"task.params.{name}", value, data))
-        for name, value in select_base_model_params(task.name, config_to_dict(config)["task"]["params"]).items()
+        name: mask_secrets(replace_paths_by_hashes(f"task.params.{name}", value, data), f"task.params.{name}")
+        for name, value in select_base_model_params(task.name, to_plain_data(task.params)).items()
     }
     has_tools = task.tools or task.environment
     code = {

@@ -6,7 +6,6 @@ Used to send it, to find what is missing, and to read results without MLflow.
 import json
 import math
 from collections.abc import Iterable, Iterator, Mapping
-from functools import lru_cache
 from pathlib import Path
 from typing import Any, NamedTuple, TypedDict, cast
 
@@ -209,12 +208,7 @@ def build_run_settings(settings: Mapping[str, Any], environment: TrialEnvironmen
 
 
 def _mask_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: mask_secrets(value, name) if _has_secret(value, name) else value for name, value in settings.items()}
-
-
-@lru_cache(maxsize=4096, typed=True)  # the trials of a sweep share most settings. A mask also depends on the user's key
-def _has_secret(value: object, name: str) -> bool:
-    return mask_secrets(value, name) != value
+    return {name: mask_secrets(value, name) for name, value in settings.items()}
 
 
 def read_run_params(record: TrialRecord) -> dict[str, str]:

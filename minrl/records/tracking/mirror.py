@@ -61,12 +61,14 @@ from minrl.records.tracking.store import (
 
 if TYPE_CHECKING:
     from mlflow import MlflowClient
+    from mlflow.entities import Run
 
 log = logging.getLogger(__name__)
 
 BACK_OFF_S = 30.0  # between attempts to reach a store that does not answer; each attempt may take a few seconds
 UPLOAD_FAILED_WARNING = "MLflow could not store %s (%s): `minrl sync` sends files once its file store works"
 PAGE_SECONDS = 30.0  # between updates of the log and the system metrics
+_RUNNING = {keys.TAG_STATE: str(LifecycleState.running)}
 
 
 def resend_trial_to_mlflow(tracking: MlflowTarget, missing: UnsyncedData) -> bool:
@@ -182,9 +184,8 @@ class MlflowMirror:
         if time.monotonic() >= self._update_page_at:
             self._update_page_at = time.monotonic() + PAGE_SECONDS
             if not self._has_ended:  # the sweep may have retired the trial for a moment, which has ended the run
-                self._send_state({keys.TAG_STATE: LifecycleState.running})
-            client = self._active_client
-            update_run_page(client, client.get_run(self._run_id), self._record, self._tracking)
+                update_run_state(self._active_client, self._fetch_run(), _RUNNING)
+            update_run_page(self._active_client, self._fetch_run(), self._record, self._tracking)
 
     def _catch_up(self) -> None:
         """Finds or creates the run, and sends everything that the directory holds."""
@@ -192,10 +193,11 @@ class MlflowMirror:
         self._record = TrialRecord(self._record.path)  # the trial may have resumed with other settings
         self._changes = FolderChanges(self._record)
         self._client = connect_to_mlflow(self._tracking.uri)
-        self._run_id = self._find_or_create_run()
-        self._has_ended = False
-        self._send_state({keys.TAG_STATE: LifecycleState.running})
-        self._send_changes()
+        run = self._find_or_create_run()
+        self._run_id, self._has_ended = run.info.run_id, False
+        self._unsent_files |= self._select_changed_files() - {self._record.path / "environment.json"}
+        self._send_settings(run, _RUNNING)
+        self.replay(self._changes.read_new_lines())
         if self._warned:
             log.warning("MLflow has all of %s again", self._record.path.name)
         self._warned = False
@@ -205,20 +207,25 @@ class MlflowMirror:
         assert self._client is not None
         return self._client
 
+    def _fetch_run(self) -> Run:
+        return self._active_client.get_run(self._run_id)
+
     # --- content of the run -----------------------------------------------------------------------------------------
 
-    def _find_or_create_run(self) -> str:
+    def _find_or_create_run(self) -> Run:
         """The run with the id that `MIRROR_FILE` holds.
 
         If there is none, a new run replaces those of other directories.
         """
-        record_id = str(read_mirror_file(self._record.path).get("record") or uuid.uuid4().hex)
+        known_id = read_mirror_file(self._record.path).get("record")
+        record_id = str(known_id or uuid.uuid4().hex)
         # First, so that the run is found again after a crash in create_run.
         self._write_mirror_file(record_id, run_id=None)
         experiment, self._sweep_id = self._locate_sweep()
-        run_id = self._find_run_id(None, record_id) or self._create_run(experiment, record_id)
-        self._write_mirror_file(record_id, run_id)
-        return run_id
+        run = self._find_run(None, record_id) if known_id else None
+        run = run or self._create_run(experiment, record_id)
+        self._write_mirror_file(record_id, run.info.run_id)
+        return run
 
     def _locate_sweep(self) -> tuple[str, str | None]:
         """The sweep's experiment and id. They come from its run, because a node of a cluster may know neither."""
@@ -238,20 +245,19 @@ class MlflowMirror:
             return str(parents[0].info.experiment_id), sweep_id
         return get_or_create_experiment(client, self._tracking.uri), sweep_id
 
-    def _find_run_id(self, experiment: str | None, record_id: str) -> str | None:
-        run = deduplicate_runs(
+    def _find_run(self, experiment: str | None, record_id: str) -> Run | None:
+        return deduplicate_runs(
             self._active_client, search_runs_by_tags(self._active_client, experiment, {keys.TAG_RECORD: record_id})
         )
-        return None if run is None else str(run.info.run_id)
 
-    def _create_run(self, experiment: str, record_id: str) -> str:
+    def _create_run(self, experiment: str, record_id: str) -> Run:
         """Creates a run that replaces the trial's earlier ones, with the tags and description that users gave them."""
         identity, status = self._record.identity(), self._record.status()
         earlier = find_trial_runs(self._active_client, identity.trial_id, identity.sweep, self._sweep_id)
         for old in earlier:
             weights = "" if keys.TAG_SUPERSEDED in old.data.tags else describe_earlier_weights(old, self._record)
             update_run_state(self._active_client, old, {keys.TAG_SUPERSEDED: "true"}, weights_line=weights)
-        tags = self._read_tags() | {keys.TAG_RECORD: record_id}
+        tags = self._read_tags() | _RUNNING | {keys.TAG_RECORD: record_id}
         if earlier:
             newest = max(drop_superseded_runs(earlier) or earlier, key=lambda run: run.info.end_time or 0)
             tags |= select_user_tags(newest.data.tags)
@@ -262,7 +268,7 @@ class MlflowMirror:
             tags=tags,
             run_name=identity.run_name,
         )
-        return self._find_run_id(experiment, record_id) or str(run.info.run_id)
+        return self._find_run(experiment, record_id) or run
 
     def _read_tags(self) -> dict[str, str]:
         tags = read_run_tags(self._record, self._tracking.parent_run_id)
@@ -274,17 +280,22 @@ class MlflowMirror:
 
     def _send_changes(self) -> None:
         """Sends new metrics, and notes new files. Tags and parameters come from the files at the top of the folder."""
-        environment = self._record.path / "environment.json"
-        changed = self._changes.select_changed_files(list_artifact_files(self._record))
+        environment, changed = self._record.path / "environment.json", self._select_changed_files()
         if any(file.parent == self._record.path for file in changed):
-            self._send_settings()
+            self._send_settings(self._fetch_run())
         self.replay(self._changes.read_new_lines())
         self._unsent_files.update(changed - {environment})  # it changes often, so it is sent at the end
 
-    def _send_settings(self) -> None:
-        run = self._active_client.get_run(self._run_id)
+    def _select_changed_files(self) -> set[Path]:
+        return self._changes.select_changed_files(list_artifact_files(self._record))
+
+    def _send_settings(self, run: Run, state: Mapping[str, str] | None = None, end_ms: int | None = None) -> None:
+        """state: the tags of a new state, which go with the other tags."""
         send_missing_params(self._active_client, run, read_run_params(self._record))
-        set_changed_tags(self._active_client, run, self._read_tags())
+        if state is None:
+            set_changed_tags(self._active_client, run, self._read_tags())
+        else:
+            update_run_state(self._active_client, run, {**self._read_tags(), **state}, end_ms)
         self._update_page_at = -math.inf
 
     def _send_files(self, paths: Iterable[Path]) -> None:
@@ -314,7 +325,6 @@ class MlflowMirror:
             self._active_client.set_tag(self._run_id, MLFLOW_LOGGED_ARTIFACTS, tag_value)
 
     def _end_run(self, state: LifecycleState, reason: str | None, at_ms: int | None) -> None:
-        self._send_settings()
         self._unsent_files.update(
             file for file in list_artifact_files(self._record) if file.parent == self._record.path
         )
@@ -322,7 +332,4 @@ class MlflowMirror:
         if is_trial_retired(self._record.path.parent, self._record.identity().trial_id):
             tags[keys.TAG_PLANNED] = "false"  # the run may be newer than the retirement
         self._has_ended = True
-        self._send_state(tags, round(time.time() * 1000) if at_ms is None else at_ms)
-
-    def _send_state(self, tags: Mapping[str, str], end_ms: int | None = None) -> None:
-        update_run_state(self._active_client, self._active_client.get_run(self._run_id), tags, end_ms)
+        self._send_settings(self._fetch_run(), tags, round(time.time() * 1000) if at_ms is None else at_ms)
