@@ -29,7 +29,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any, cast
 
@@ -112,7 +112,7 @@ class TrialIdentity:
         """The variant with the values of its axes: one curve of the sweep, over all seeds."""
         return ", ".join([self.variant, *format_axis_values(self.axes)])
 
-    @property
+    @cached_property
     def folder(self) -> str:
         """The name of the trial's folder. The id at its end tells trials apart whose names become equal here."""
         name = _NOT_IN_A_FOLDER_NAME.sub("_", drop_mask_hashes(self.run_name))

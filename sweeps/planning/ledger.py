@@ -380,6 +380,9 @@ _finished_rows: dict[str, _FinishedRow] = {}
 
 def _read_trial_row(sweep_dir: Path, entry: PlanEntry, glance: bool) -> TrialRow:
     folder = os.path.join(sweep_dir, entry["directory"])
+    if _is_missing(folder):  # most trials of a search never start
+        identity = entry["variant"], entry["seed"], entry["axes"], entry["trial_id"]
+        return TrialRow(*identity, Path(folder), TrialState.planned, step=0, steps=entry["steps"] or 0)
     started_ns, stamps = time.time_ns(), _read_file_stamps(folder)  # first, so that a change while reading shows later
     known, entry_text = _finished_rows.get(folder), _describe_row_inputs(entry)
     if known is not None and (known.entry, known.stamps) == (entry_text, stamps) and (known.is_verified or glance):
@@ -391,6 +394,15 @@ def _read_trial_row(sweep_dir: Path, entry: PlanEntry, glance: bool) -> TrialRow
     return row
 
 
+def _is_missing(folder: str) -> bool:
+    """False after any other error, which reading the trial then reports."""
+    try:
+        os.stat(folder)
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False
+
+
 def _describe_row_inputs(entry: PlanEntry) -> str:
     """The parts of a plan's entry that a row depends on. As text, 1 differs from 1.0, and nobody can edit them."""
     return repr([entry.get(key) for key in _ROW_ENTRY_KEYS])
@@ -398,8 +410,6 @@ def _describe_row_inputs(entry: PlanEntry) -> str:
 
 def _read_file_stamps(folder: str) -> dict[str, _FileStamp]:
     """Those of `_ROW_FILES` and of the named evaluations that exist. Empty if the folder cannot be read."""
-    if not os.path.isdir(folder):
-        return {}
     names, stamps = list(_ROW_FILES), {}
     try:
         with suppress(FileNotFoundError):

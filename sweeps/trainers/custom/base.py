@@ -62,28 +62,32 @@ class CustomTrainer(Trainer):
     def build_cells(
         self, grid: SweepGrid, seeds: Sequence[int], missing: list[str] | None, runs_dir: Path | None
     ) -> Iterator[GridCell]:
+        shared = self._build_shared_config(grid)
         for variant, overrides in grid.variants.items():
             axes = grid.get_variant_axes(variant)
             for values in itertools.product(*map(label_axis_values, axes.values())):
                 by_axis = dict(zip(axes, values, strict=True))
                 settings = [*grid.overrides, *overrides]
-                settings += [self.format_setting(axis, passed) for axis, (passed, _) in by_axis.items()]
+                settings += [self.format_setting(axis, value) for axis, (value, _) in by_axis.items()]
                 try:
                     for override in overrides:
                         if (name := override.partition("=")[0]) in axes:
                             grid.reject_replaced_setting(override, name)
-                    config = self._build_config(grid, settings)
+                    passed = {name: value for name, _, value in (setting.partition("=") for setting in settings)}
+                    config = replace(shared, program=replace(self.program, values=passed))
                     self.check_trial(replace(config, seed=seeds[0]), variant, runs_dir or Path("runs"))
                 except ConfigError as error:
                     raise ConfigError(f"{grid.source}: variant {variant}: {error}") from error
                 labels = {axis: label for axis, (_, label) in by_axis.items()}
                 yield GridCell(variant, labels, {seed: replace(config, seed=seed) for seed in seeds}, settings)
 
-    def _build_config(self, grid: SweepGrid, settings: Sequence[str]) -> TrialConfig:
-        config = compose([f"model.path={PLACEHOLDER_MODEL}", *grid.resource_overrides])
-        values = {name: value for name, _, value in (setting.partition("=") for setting in settings)}
+    def _build_shared_config(self, grid: SweepGrid) -> TrialConfig:
+        try:
+            config = compose([f"model.path={PLACEHOLDER_MODEL}", *grid.resource_overrides])
+        except ConfigError as error:
+            raise ConfigError(f"{grid.source}: {error}") from error
         trainer = replace(config.trainer, steps=0, stop_at=dict(grid.stop.at_least), stop_below=dict(grid.stop.below))
-        return replace(config, program=replace(self.program, values=values), trainer=trainer)
+        return replace(config, trainer=trainer)
 
     def check_trial(self, config: TrialConfig, variant: str, runs_dir: Path) -> None:
         """Raises `ConfigError` if it cannot train with these values."""

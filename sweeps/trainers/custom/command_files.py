@@ -7,6 +7,7 @@ that it started with are the same, except for outputs (`records.file_changes`).
 import os
 import re
 import shlex
+from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
@@ -31,7 +32,7 @@ _PLACEHOLDER = re.compile(r"{{|}}|{(\w+)(?::([^{}]*))?}")
 
 def hash_command_files(config: TrialConfig, variant: str) -> dict[str, str]:
     """Hashes each file that the command names. Programs with an absolute path, such as Python, are left out."""
-    return hash_files(_find_files_in_values(config, variant))
+    return hash_files(_find_files_in_values(config, variant, find_command_files(config.program)))
 
 
 def hash_command_scripts(config: TrialConfig, variant: str) -> str:
@@ -64,17 +65,22 @@ def find_files_of_all_commands(config: TrialConfig, variant: str) -> dict[str, P
 
 def find_named_files(config: TrialConfig, variant: str) -> dict[str, Path]:
     """The files that the command names as words, or through its values and options."""
-    return find_command_files(config.program) | _find_files_in_values(config, variant)
-
-
-def _find_files_in_values(config: TrialConfig, variant: str) -> dict[str, Path]:
     words = find_command_files(config.program)
-    paths = list_possible_files(config, variant)
+    return words | _find_files_in_values(config, variant, words)
+
+
+def _find_files_in_values(config: TrialConfig, variant: str, words: Collection[str]) -> dict[str, Path]:
+    """words: the files that the command names as words."""
+    paths = _list_texts_as_paths(config, variant)
     return {name: path for name, path in paths.items() if name not in words and _is_input_file(name, path)}
 
 
 def list_possible_files(config: TrialConfig, variant: str) -> dict[str, Path]:
     """Each text in the command that may be the name of a file, whether or not it exists."""
+    return dict(sorted((_list_texts_as_paths(config, variant) | find_command_files(config.program)).items()))
+
+
+def _list_texts_as_paths(config: TrialConfig, variant: str) -> dict[str, Path]:
     values = {**config.program.values, "seed": str(config.seed), "variant": variant}
 
     def fill_placeholder(match: re.Match[str]) -> str:
@@ -88,7 +94,6 @@ def list_possible_files(config: TrialConfig, variant: str) -> dict[str, Path]:
 
     words = split_command_without_outputs(_PLACEHOLDER.sub(fill_placeholder, config.program.command or ""))
     names = {part.lstrip("@") for word in words for part in (word, *re.split(r"[=,\[\]'\"\s]", word))}
-    names |= set(find_command_files(config.program))
     return {
         name: Path(config.program.folder, name)
         for name in sorted(names)

@@ -6,7 +6,7 @@ import shlex
 import string
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, lru_cache
 from pathlib import Path
 
 from minrl.config.schema import ProgramConfig
@@ -186,15 +186,16 @@ def find_command_files(program: ProgramConfig) -> dict[str, Path]:
     return {word: path for word, path in sorted(paths.items()) if source_exists(path) and not Path(word).is_absolute()}
 
 
-def split_command_without_outputs(command: str) -> list[str]:
+@lru_cache(maxsize=4096)  # each check of a trial's files asks for them
+def split_command_without_outputs(command: str) -> tuple[str, ...]:
     """The words of a command, without the files to which ``>`` or `tee` write its output."""
     try:
         words = shlex.split(command)
     except ValueError:  # the shell will report a missing quote
         words = command.split()
     padded = ["", "", *words]
-    return [
+    return tuple(
         word
         for word, second_last, last in zip(words, padded, padded[1:], strict=False)
         if not re.fullmatch(r"[\d&]?>>?|\|?tee", last) and (second_last.lstrip("|"), last) != ("tee", "-a")
-    ]
+    )
