@@ -41,6 +41,7 @@ from minrl.analysis.compare.result_table import (
     describe_difference,
     describe_rows,
     describe_untested_columns,
+    explain_cell_notation,
     format_side,
 )
 from minrl.analysis.compare.run_usage import join_with_conjunction
@@ -108,7 +109,8 @@ class Brief:
     @property
     def legend(self) -> str:
         """What a table with stars must add about its columns."""
-        return describe_untested_columns(self.columns)
+        others = [column for column in self.columns if column.role != "main"]
+        return " ".join([describe_untested_columns(others), *explain_cell_notation(others)]).strip()
 
     @property
     def body(self) -> list[str]:

@@ -246,7 +246,7 @@ def _compare_same_runs(
         difference = comparisons.try_compare(*main.sides, key)
         if _list_used_runs(difference) == _list_used_runs(main):
             cell = describe_difference(difference, choose_endpoint_format(comparisons, key))
-    return _add_means(cell, means.cells[main.of])
+    return _add_means(replace(cell, noise=""), means.cells[main.of])  # it stands in for a verdict, which these lack
 
 
 def _list_used_runs(difference: PairedDifference) -> list[str | None]:

@@ -9,6 +9,7 @@ from typing import Literal
 from minrl.analysis.compare import run_usage
 from minrl.analysis.compare.difference import (
     PLUS_MINUS,
+    TIMES,
     PairedDifference,
     fallback_interval_kind,
     format_ratio_and_interval,
@@ -24,6 +25,10 @@ from minrl.records.plan import EMPTY_PLAN
 NOT_COMPARED = "-"
 RATIO = "ratio"  # the unit of a column whose effects are ratios
 PLANNED = "planned"  # the state of a trial that waits while others run
+NOISE_LEGEND = {  # by the first word of `ResultCell.noise`
+    "repeats": "Repeats: 95% of the repeats of one variant differ by less than this",
+    "problems": "Problems: half of the 95% interval over problems, for these two models",
+}
 
 ColumnRole = Literal["main", "side", "evaluation", "training", "other"]
 
@@ -148,7 +153,7 @@ def _choose_verdict(result: AdjustedDifference) -> str:
 
 
 def describe_untested_columns(columns: Sequence[ResultColumn]) -> str:
-    """Which differences have no star because they have no test; "" if there are none."""
+    """Which differences have no star because they get no verdict; "" if there are none."""
     side = [
         column.heading
         for column in columns
@@ -157,7 +162,16 @@ def describe_untested_columns(columns: Sequence[ResultColumn]) -> str:
     if not side:
         return ""
     headings, verb = run_usage.join_with_conjunction(side), "is" if len(side) == 1 else "are"
-    return f"{headings[0].upper()}{headings[1:]} {verb} from the main result's evaluation, and not tested."
+    return f"{headings[0].upper()}{headings[1:]} {verb} from the main result's evaluation, without a verdict."
+
+
+def explain_cell_notation(columns: Sequence[ResultColumn]) -> list[str]:
+    """What a ratio, and what stands in for an interval, mean in these columns."""
+    kinds = {cell.noise.partition(" ")[0] for column in columns for cell in column.cells.values()}
+    sentences = [f"{text}." for kind, text in NOISE_LEGEND.items() if kind in kinds]
+    if any(column.unit == RATIO for column in columns):
+        sentences.append(f"{TIMES}: a ratio of geometric means instead of a difference.")
+    return sentences
 
 
 def format_side(variants: Sequence[str], names: DisplayNames) -> str:

@@ -21,7 +21,7 @@ from minrl.analysis.compare.ranking import (
     rank_variants,
     rank_variants_by_endpoint,
 )
-from minrl.analysis.compare.result_table import ResultCell, describe_difference
+from minrl.analysis.compare.result_table import NOISE_LEGEND, ResultCell, describe_difference
 from minrl.analysis.compare.run_usage import RunUsage
 from minrl.analysis.figures.findings import describe_main_finding, get_variant_display_names
 from minrl.analysis.figures.style import (
@@ -54,10 +54,6 @@ _SYMBOL_LEGEND = {
     "collapsed": "triangle: collapsed run",
     "failed": "cross: failed run, at its last values",
     "unused": "open circle: run that the difference does not use",
-}
-_INTERVAL_LEGEND = {
-    "repeats": "Repeats: 95% of the repeats of one variant differ by less than this",
-    "problems": "Problems: half of the 95% interval over problems, for these two models",
 }
 
 
@@ -337,7 +333,7 @@ def _describe_markers(panels: Sequence[ResultPanel], against: str) -> str:
             numbers += ", with its 95% interval"
         sentences.append(numbers)
     noise_kinds = {row.cell.noise.partition(" ")[0] for row in rows}
-    sentences += [description for kind, description in _INTERVAL_LEGEND.items() if kind in noise_kinds]
+    sentences += [description for kind, description in NOISE_LEGEND.items() if kind in noise_kinds]
     if any(row.side or (row.low or 0) * (row.high or 0) > 0 for row in rows):
         sentences.append("Star: significant after Holm's correction (5%); the intervals are not corrected")
     return ". ".join(sentences)

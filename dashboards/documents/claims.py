@@ -54,6 +54,8 @@ def claims(session: DashboardSession, file: str | None = None) -> dict[str, Any]
 
 
 def _describe_claim(verdict: ClaimVerdict) -> dict[str, Any]:
+    deciding = [_describe_test(finding) for finding in verdict.findings if finding.measured]
+    others = [_describe_test(finding) for finding in verdict.beside if finding.measured]
     return {
         "claim": verdict.claim.id,
         "statement": brief.format_claim_statement(verdict),
@@ -61,9 +63,8 @@ def _describe_claim(verdict: ClaimVerdict) -> dict[str, Any]:
         "status": str(verdict.status),
         "effect": brief.format_finding_effect(verdict.deciding),
         "tests": [
-            _describe_test(finding) | {"decides": any(finding is each for each in verdict.findings)}
-            for finding in (*verdict.findings, *verdict.beside)
-            if finding.measured
+            *(test | {"decides": True} for test in deciding),
+            *(test | {"decides": False} for test in others if test not in deciding),
         ],
     }
 

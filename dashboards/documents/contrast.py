@@ -16,6 +16,8 @@ from minrl.analysis.measures.x_axis import XAxis, parse_budget
 from minrl.analysis.runs.settings import list_differing_settings
 from minrl.dashboards.documents.session import DashboardSession
 
+UNCORRECTED_NOTE = "The p-values are not corrected for the number of rows or variants, so they are no verdicts."
+
 
 def contrast(session: DashboardSession, of: str, against: str | None = None, budget: str = "step") -> dict[str, Any]:
     """Variant `of` minus variant `against`, at equal `budget`.
@@ -39,11 +41,14 @@ def contrast(session: DashboardSession, of: str, against: str | None = None, bud
         for column in columns
         if column.endpoint not in by_endpoint and any(cell.effect for cell in column.cells.values())
     ]
+    notes = [*list_contrast_notes(by_endpoint), *describe_test_methods(by_endpoint.values())]
+    if first.is_tested:
+        notes.append(UNCORRECTED_NOTE)
     return {
         "of": of,
         "against": baseline,
         "sentence": summarize_contrast(by_endpoint),
-        "notes": [*list_contrast_notes(by_endpoint), *describe_test_methods(by_endpoint.values())],
+        "notes": [f"{note[0].upper()}{note[1:].removesuffix('.')}." for note in notes],
         "settings": [{"key": setting.key, "first": setting.first, "second": setting.second} for setting in settings],
         "rows": list(map(_build_difference_row, (first, *side, *others))),
     }

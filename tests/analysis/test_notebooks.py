@@ -306,3 +306,12 @@ def test_a_notebook_finds_a_sweep_in_a_folder_above_its_own(source, store, tmp_p
     names = {}
     _run(_choose_sweep(settings.source, source), names)
     assert "pair: 4 done" in _run(opening.source, names)._repr_html_()
+
+
+def test_the_papers_figures_show_each_variant_at_its_best_learning_rate(tmp_path, monkeypatch):
+    variants = {name: [f"algorithm={name}"] for name in ("grpo", "raftpp", "reinforce")}
+    write_sweep(tmp_path, variants, seeds=3, axes={"optim.lr": [1e-4, 4e-4]})
+    [runs] = minrl.api.opening.open_study("mine", tmp_path)._sources
+    shown = _run_notebook("01_positive_only", runs, monkeypatch) | _run_notebook("02_filtering", runs, monkeypatch)
+    for name in ("paper_figure_1", "paper_figure_3", "paper_figure_4"):
+        assert "0.0004 for grpo" in shown[name].to_json().replace("\\u003cbr\\u003e", " ")

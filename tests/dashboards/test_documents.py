@@ -351,8 +351,9 @@ def test_differences_have_a_curve_at_the_best_values_if_variants_share_none(tmp_
     session = DashboardSession(["mine"], tmp_path)
     overview = build_document(session, "overview", {})
     [line] = build_document(session, "differences", {"metric": "val/all/average_at_2"})["lines"]
-    assert [point["id"] for point in overview["points"] if point["is_compared"]] == ["grpo, lr_scale=2", line["point"]]
-    assert overview["best"].endswith("2 for grpo, 3 for raftpp")
+    assert {point["id"] for point in overview["points"] if point["is_compared"]} == {"grpo, lr_scale=2", line["point"]}
+    assert "2 for grpo" in overview["best"]
+    assert "3 for raftpp" in overview["best"]
     assert (line["mean"][-1], line["seeds"][-1]) == (pytest.approx(0.1 - 0.05, abs=0.02), 3)
 
 

@@ -42,14 +42,14 @@ def test_an_open_page_follows_a_sweep_under_ray_to_its_result(tmp_path: Path, br
         try:
             with serve(DashboardSession(["followed"], tmp_path / "runs")) as address, opened(browser) as page:
                 page.goto(address)  # before the sweep has a folder
-                page.get_by_text("1 running, 1 planned").wait_for()
+                page.locator(".board").get_by_text("1 running, 1 planned").wait_for()
                 page.wait_for_selector(".trial.running >> text=(10.0%)")
                 (tmp_path / "go").touch()
-                page.get_by_text("2 done").wait_for()
+                page.locator(".board").get_by_text("2 done").wait_for()
                 page.get_by_role("link", name="Result", exact=True).click()
                 page.get_by_text(open_study("followed", tmp_path / "runs").table().brief.answer).wait_for()
                 until(page, "!document.querySelector('p.running')")
-                assert page.locator(".picture .variant .mean").all_inner_texts() == ["50.0", "30.0"]
+                assert page.locator(".picture .variant .mean").all_inner_texts() == ["50.0%", "30.0%"]
                 assert not page.locator(".problem").count()
         finally:
             (tmp_path / "go").touch()

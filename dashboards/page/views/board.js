@@ -33,6 +33,7 @@ function sweep({ name, measure, submitted, waiting, seeds, rows }) {
     h("h3", {}, name, " ", h("small", {}, submitted)),
     h("p", {}, counts.join(", "), left ? `; running trials need up to ${duration(left)} more` : "", waiting ? `. ${waiting}` : ""),
     h("p", { class: "faint" }, `Numbers are each trial's held-out ${measure}. In brackets: the newest point of its held-out curve, or else of its training ${measure}.`),
+    rows.some((row) => row.cells.includes(null)) ? h("p", { class: "faint" }, "Where a seed is left out, the sweep plans no trial. A search gives no more seeds to values that lose.") : null,
     concern.length ? h("div", { class: "concern" }, h("h4", {}, "Look at"), h("ul", {}, concern)) : null,
     (seeds.length + 1) * COLUMN <= document.getElementById("view").clientWidth
       ? table(["variant", ...seeds.map((seed) => `seed ${seed}`)], rows.map((row) => [breakable(row.point), ...row.cells.map((cell) => trial(cell, measure))]))

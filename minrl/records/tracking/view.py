@@ -19,7 +19,7 @@ from urllib.parse import urlencode
 
 from minrl.core import keys
 from minrl.core.run_score import CURVE, Measure, choose_measure
-from minrl.core.values import format_axis_values, join_truncated
+from minrl.core.values import format_axis_values
 from minrl.records.plan import Plan
 from minrl.records.tracking.store import (
     check_store_reachable,
@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 
 RUNS_PER_PAGE = 100  # runs that MLflow's pages load at once
 LEGEND_LINES = 2  # below each chart
+MAX_LOW_CURVES = 6  # more need a higher chart
 MAX_COLUMNS = 12  # of settings; a table cannot show more
 MAX_STATE_LENGTH = 4600  # characters; older MLflow servers allow 5000 in the tag, which also has a name and dates
 MAX_NAME_WIDTH, _LETTER_WIDTH = 600, 8  # pixels in the table
@@ -191,8 +192,9 @@ def _lay_out_charts(trials: Sequence[Run], cells: Sequence[str], measure: Measur
     last_step, longer = _find_usual_length(trials)
     limit = f", up to step {last_step}" if longer else ""
     shown = {"range": {"xMin": 0, "xMax": last_step}} if longer else {}
+    height = 480 if len(cells) > MAX_LOW_CURVES else 300
     sections = [
-        _build_section(_MAIN, f"by variant{limit}", columns=3) | {"cardHeight": 300},
+        _build_section(_MAIN, f"by variant{limit}", columns=3) | {"cardHeight": height},
         _build_section(_HELD_OUT, f"{measure.name} during training{limit}"),  # too long for a third of a row
     ]
     charts = [_build_line_chart(key, _MAIN) | {"displayPoints": False} | shown for key in main]
@@ -202,9 +204,9 @@ def _lay_out_charts(trials: Sequence[Run], cells: Sequence[str], measure: Measur
         key = measure.name if trials and is_complete else measure.training_key
         title = f"mean {measure.name}" if key == measure.name else f"{measure.training_name} at the newest step"
         if longer:
-            title += f"; more than {last_step} steps: {join_truncated(longer, 2, '; ')}"
-        height = min(_BAR_MARGINS + _BAR_PITCH * len(cells), MAX_BAR_CHART_HEIGHT)
-        sections.insert(0, _build_section(_BARS, title, columns=1) | {"cardHeight": height})
+            title += f"; {len(longer)} of {len(cells)} train longer"  # MLflow cuts a title after 60 letters
+        bars_height = min(_BAR_MARGINS + _BAR_PITCH * len(cells), MAX_BAR_CHART_HEIGHT)
+        sections.insert(0, _build_section(_BARS, title, columns=1) | {"cardHeight": bars_height})
         charts.insert(0, _build_chart("BAR", key, _BARS))
     # MLflow would create the other sections with three columns.
     names = sorted({key.rpartition("/")[0] for run in trials for key in run.data.metrics} - {""})
