@@ -180,7 +180,7 @@ test-upstream: $(DEVELOP) ## What minrl works around in other libraries: a faili
 chaos: $(DEVELOP) ## 270 runs stopped, killed and damaged at random moments: docs/studies/reliability.md (25 minutes)
 	OMP_NUM_THREADS=1 $(BIN)/python -m tools.chaos --page docs/studies/reliability.md
 
-bench: $(DEVELOP) ## Speed and memory on a CPU, compared with TRL: docs/studies/benchmarks.md (40 minutes)
+bench: $(DEVELOP) ## Speed on a CPU, compared with TRL: docs/studies/benchmarks.md (half an hour)
 	$(BIN)/python -m benchmarks.bench --runs-dir "$(RUNS)"
 
 docs: $(DEVELOP) ## Rewrite the references in docs/ from the code

@@ -1,109 +1,63 @@
-"""`make bench`: measures speed and memory on a CPU, and writes CSV files, a figure and a page.
+"""`make bench`: compares minrl's speed on a CPU with TRL's, and writes the table of docs/studies/benchmarks.md.
 
-    python -m benchmarks.bench [PART ...] [--seconds S] [--runs-dir runs] [--tiny]
+    python -m benchmarks.bench [PART ...] [--avx2] [--runs-dir runs]
 
-By default all parts run. Each writes benchmarks/measured/<part>.csv. It has its own time, and is stopped if it takes
-much longer; the other parts run anyway. `--seconds` multiplies the time of all parts. The page
-docs/studies/benchmarks.md and its figure use all existing files, including those of earlier runs. The first run also
-creates TRL's environment, which takes some minutes. The benchmarks use at most two threads: do not use the machine for
-anything else.
+By default all parts run. A part that succeeds replaces its two files in benchmarks/measured: the measurements, and the
+machine with its versions and commit. The table has all stored parts. Do not use the machine for anything else.
+
+`--avx2` limits both programs to AVX2, on a processor that has AVX-512. These results get their own rows.
 """
 
 import argparse
-import json
+import os
+import shutil
 import subprocess
 import sys
-from collections.abc import Sequence
-from dataclasses import asdict, dataclass
+import tempfile
+from dataclasses import replace
 from pathlib import Path
 
-from benchmarks.machine import detect_machine_with_trl
-from benchmarks.page import write_page
-from benchmarks.parts import PartOutcome, PartState, run_benchmark_part
-from benchmarks.peer.environment import ensure_trl_python
+from benchmarks.machine import detect_machine
+from benchmarks.page import AVX2_SUFFIX, write_page
 from benchmarks.peer.turns import ROOT
-from benchmarks.picture import write_benchmark_figure
 
 MEASURED_DIR = ROOT / "benchmarks" / "measured"
-SLACK_S = 150.0  # added to twice the part's time, for imports, models and the last round
-
-
-@dataclass(frozen=True)
-class CpuBenchmarkPart:
-    """A part of the benchmark.
-
-    command: a module with its arguments. seconds: how long it measures. peer: whether it needs TRL. fixed: the time
-    limit in seconds for parts whose duration cannot be chosen.
-    """
-
-    command: Sequence[str]
-    seconds: float
-    peer: bool = False
-    fixed: float = 0.0
-
-
+PAGE = ROOT / "docs" / "studies" / "benchmarks.md"
 PARTS = {
-    "trl_small": CpuBenchmarkPart(("benchmarks.against_trl", "small"), 120, peer=True),
-    "trl_middle": CpuBenchmarkPart(("benchmarks.against_trl", "middle"), 100, peer=True),
-    "trl_long": CpuBenchmarkPart(("benchmarks.against_trl", "long"), 20, peer=True, fixed=460),
-    "trl_defaults": CpuBenchmarkPart(("benchmarks.against_trl", "defaults"), 20, peer=True, fixed=460),
-    "trl_real": CpuBenchmarkPart(("benchmarks.against_trl", "real"), 140, peer=True),
-    "trl_smollm2": CpuBenchmarkPart(("benchmarks.against_trl", "smollm2"), 120, peer=True, fixed=600),
-    "trl_essays": CpuBenchmarkPart(("benchmarks.against_trl", "essays"), 20, peer=True, fixed=1200),
-    "sampling": CpuBenchmarkPart(("benchmarks.generation", "--fixed", "--repeats", "20"), 60),
-    "memory": CpuBenchmarkPart(("benchmarks.memory",), 30),
+    "toy_step": ("benchmarks.against_trl", "toy"),
+    "smollm2_step": ("benchmarks.against_trl", "smollm2"),
+    "match": ("benchmarks.against_trl", "match"),
+    "whole_study": ("benchmarks.study_against_trl", "whole"),
+    "fair_study": ("benchmarks.study_against_trl", "fair"),
 }
+# PyTorch's own kernels, oneDNN and MKL each have a switch.
+AVX2_ENV = {"ATEN_CPU_CAPABILITY": "avx2", "ONEDNN_MAX_CPU_ISA": "AVX2", "MKL_ENABLE_INSTRUCTIONS": "AVX2"}
+PRINT_INSTRUCTIONS = "import torch; print(torch.backends.cpu.get_cpu_capability())"
+
+
+def measure_part(part: str, avx2: bool, runs_dir: Path, folder: Path) -> None:
+    """Runs a part, and stores its results in `folder`. Exits if it fails, and keeps its earlier results."""
+    env = os.environ | (AVX2_ENV if avx2 else {})
+    instructions = subprocess.check_output([sys.executable, "-c", PRINT_INSTRUCTIONS], env=env, text=True).strip()
+    machine, name = detect_machine(), part + (AVX2_SUFFIX if avx2 else "")
+    with tempfile.TemporaryDirectory() as scratch:
+        csv = Path(scratch) / "rows.csv"
+        command = [sys.executable, "-m", *PARTS[part], "--csv", str(csv), "--runs-dir", str(runs_dir.resolve())]
+        if subprocess.call(command, cwd=ROOT, env=env):
+            raise SystemExit(f"{part} failed")
+        replace(machine, hardware=f"{machine.hardware}, {instructions}").write(folder / f"{name}.json")
+        shutil.move(csv, folder / f"{name}.csv")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(PARTS))
-    parser.add_argument("--seconds", type=float, default=1.0)
-    parser.add_argument("--runs-dir", type=Path, default=ROOT / "runs")
-    parser.add_argument("--folder", type=Path, default=MEASURED_DIR, help="of what is measured")
-    parser.add_argument("--docs", type=Path, default=ROOT / "docs")
-    parser.add_argument("--tiny", action="store_true", help="sizes that show that the parts run, and nothing else")
+    parser.add_argument("parts", nargs="*", metavar="PART", choices=list(PARTS), help=", ".join(PARTS))
+    parser.add_argument("--avx2", action="store_true")
+    parser.add_argument("--runs-dir", type=Path, default=ROOT / "runs", help="for the base models")
     args = parser.parse_args()
-    if unknown := set(args.parts) - PARTS.keys():
-        parser.error(f"no such part: {', '.join(sorted(unknown))}")
-    args.folder.mkdir(parents=True, exist_ok=True)
-    run_parts(args.parts or list(PARTS), args)
-    write_benchmark_figure(args.folder, args.docs / "figures" / "benchmarks")
-    write_page(args.folder, args.docs / "studies" / "benchmarks.md")
-
-
-def run_parts(names: Sequence[str], args: argparse.Namespace) -> None:
-    """Runs the parts, and stores each result as soon as it is known. Results of other parts are kept."""
-    file = args.folder / "outcomes.json"
-    outcomes = json.loads(file.read_text()) if file.is_file() else {}
-    trl_error = _check_trl_environment() if any(PARTS[name].peer for name in names) else ""
-    for name in names:
-        outcome = _run_or_skip_part(name, args, trl_error)
-        outcomes[name] = asdict(outcome) | {"measured_on": detect_machine_with_trl().told()}
-        file.write_text(json.dumps(outcomes, indent=1) + "\n")
-
-
-def _run_or_skip_part(name: str, args: argparse.Namespace, trl_error: str) -> PartOutcome:
-    part, csv = PARTS[name], args.folder / f"{name}.csv"
-    csv.unlink(missing_ok=True)
-    if part.peer and trl_error:
-        return PartOutcome(name, PartState.left_out, 0.0, trl_error)
-    seconds = part.seconds * args.seconds
-    command = [sys.executable, "-m", *part.command, "--csv", str(csv), "--seconds", f"{seconds:g}"]
-    if name in ("trl_smollm2", "trl_essays"):
-        command += ["--runs-dir", str(args.runs_dir)]
-    if args.tiny:
-        command.append("--tiny")
-    return run_benchmark_part(name, command, 2 * seconds + part.fixed + SLACK_S)
-
-
-def _check_trl_environment() -> str:
-    """Creates TRL's environment if needed. Returns the error message, or "" on success."""
-    try:
-        ensure_trl_python()
-    except (OSError, subprocess.CalledProcessError) as error:
-        return f"an environment for TRL could not be made: {error}"
-    return ""
+    for part in args.parts or PARTS:
+        measure_part(part, args.avx2, args.runs_dir, MEASURED_DIR)
+        write_page(MEASURED_DIR, PAGE)
 
 
 if __name__ == "__main__":

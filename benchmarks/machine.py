@@ -1,7 +1,6 @@
 """Describes where a benchmark ran: hardware, package versions and commit."""
 
 import json
-import os
 import platform
 import re
 import subprocess
@@ -11,7 +10,6 @@ from datetime import UTC, datetime
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 
-from benchmarks.peer.environment import TRL_PIN, TRL_PYTHON_VARIABLE
 from benchmarks.peer.turns import ROOT
 from minrl.core.host import available_cores
 
@@ -54,14 +52,6 @@ def detect_machine(cuda: str | None = None) -> BenchmarkMachine:
     )
 
 
-def detect_machine_with_trl() -> BenchmarkMachine:
-    """`detect_machine`, with the version of TRL in its separate environment."""
-    machine = detect_machine()
-    if TRL_PYTHON_VARIABLE not in os.environ:
-        machine.versions["trl"] = TRL_PIN.partition("==")[2]
-    return machine
-
-
 def _find_package_version(package: str) -> str | None:
     try:
         return version(package)
@@ -87,9 +77,7 @@ def _read_git_commit() -> str:
 
     try:
         commit = git("rev-parse", "--short=10", "HEAD")
-        changed = git(
-            "status", "--porcelain", "--untracked-files=no", "--", "trainer", "sweeps", "analysis", "minrl/extras"
-        )
+        changed = git("status", "--porcelain", "--untracked-files=no", "--", "*.py", "*.yaml")
     except OSError:  # git is not installed
         commit, changed = "", ""
     return f"{commit or 'unknown'}{'+' if changed else ''}"

@@ -12,7 +12,7 @@ import venv
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from benchmarks.peer.environment import cache_dir
+from minrl.core.files import cache_folder
 from minrl.extras.audit.recording import ProbeRecording, build_probe_recording, read_events
 from minrl.extras.audit.running import PROBE_ENV_VARS, write_probe_files
 
@@ -23,7 +23,7 @@ Settings = Mapping[str, object]  # arguments of `GRPOConfig`
 
 def install_trl() -> tuple[Path, Path]:
     """A Python with the packages that TRL needs, and the folder with TRL. PyTorch is this environment's."""
-    folder = cache_dir() / f"audit-{PACKAGES[0].replace('==', '-')}"
+    folder = (cache_folder() or Path(".cache").resolve()) / f"audit-{PACKAGES[0].replace('==', '-')}"
     python, trl = folder / "bin" / "python", folder / f"trl-{RELEASE}"
     install = [str(python), "-m", "pip", "install", "--quiet", "--no-compile", "--no-warn-conflicts"]
     if not (folder / "complete").exists():

@@ -14,6 +14,7 @@ from typing import Any
 
 from benchmarks.gpu.card import JsonResultWriter, parse_part_arguments
 from benchmarks.gpu.rig import SMOLLM2, TINY, build_random_model
+from benchmarks.page import MINRL, TRL
 from benchmarks.parts import SKIPPED_PREFIX
 from benchmarks.results import (
     PEAK_MEMORY,
@@ -44,7 +45,7 @@ def main() -> None:
         print(f"{SKIPPED_PREFIX}not installed: {', '.join(missing)}")
         return
     # Imported here, because this needs the packages that were just checked.
-    from benchmarks.against_trl import PART, TRL, SpeedCase, measure_case
+    from benchmarks.against_trl import PART, SpeedCase, measure_case
     from benchmarks.peer.work import StepWorkload
 
     with tempfile.TemporaryDirectory() as scratch:
@@ -74,7 +75,7 @@ def main() -> None:
                     quantity: select_values_by_round(rows, PART, "smollm2", side, quantity)
                     for quantity in (WALL_TIME, PEAK_MEMORY, *PHASES)
                 }
-                for side in ("grpo", TRL)
+                for side in (MINRL, TRL)
             )
             if ours[WALL_TIME] and theirs[WALL_TIME]:
                 write_comparison(results, ours, theirs)

@@ -1,6 +1,5 @@
-"""Compares a training step with TRL's GRPOTrainer: the same model files, prompts, rewards and updates, in turn.
+"""Compares minrl with TRL's GRPOTrainer, on the same model files, prompts, rewards and updates.
 
-`work` describes the work. `ours` and `theirs` do it in separate processes, and `turns` lets them alternate.
-`environment` creates TRL's environment. `check` verifies that one update is the same in both. `theirs` and its imports
-must run without those packages of this project that TRL's environment lacks.
+`work` describes a step. `ours` and `theirs` do it in separate processes, and `turns` lets them alternate. `check`
+verifies that an update is the same in both. `study` describes a whole study, and `their_study` runs it with TRL.
 """

@@ -79,7 +79,7 @@ def compare_update_with_trl(work: StepWorkload, trl_interpreter: Path, folder: P
 
 def _run_minrl_updates(work: StepWorkload) -> tuple[list[tuple[float, float]], list[Group]]:
     """The loss and gradient norm of each update, and the groups of step 1 that were used."""
-    config = compose_workload_config(work, "grpo")
+    config = compose_workload_config(work)
     components = build_components(config, Path(work.model), LocalLauncher())
     groups = grade_rollouts(components.task, components.sampler.sample(components.order.batch(1), work.n, seed=1))
     [mini_batch] = split_into_mini_batches(groups, compute_advantages(groups, config.algorithm, 0), 1)

@@ -1,6 +1,6 @@
 """Runs minrl's side of the comparison: one training step per round, as in a trial.
 
-    python -m benchmarks.peer.ours WORK ALGORITHM
+    python -m benchmarks.peer.ours WORK
 
 WORK is a file with `StepWorkload`. The sampler is `native`.
 """
@@ -12,7 +12,6 @@ from pathlib import Path
 import torch
 
 from benchmarks.peer.meter import PhaseMeter, reset_peak_mib
-from benchmarks.peer.tool_work import SEARCHED_PAGES
 from benchmarks.peer.turns import WorkerMessage, serve
 from benchmarks.peer.work import StepWorkload, read_workload, suppress_eos_token
 from minrl.config import ModelConfig, TaskConfig, TrialConfig
@@ -40,14 +39,14 @@ def make_fixed_length_workload(
     return StepWorkload(str(folder), "benchmarks.peer.work:Coin", prompts, n=4, length=length, updates=updates)
 
 
-def compose_workload_config(work: StepWorkload, algorithm: str) -> TrialConfig:
+def compose_workload_config(work: StepWorkload) -> TrialConfig:
     """The configuration of a trial of scale tiny, with the sizes, model and task of `work`."""
-    config = compose(["scale=tiny", "rollout=native", f"algorithm={algorithm}", f"seed={work.seed}"])
+    config = compose(["scale=tiny", "rollout=native", "algorithm=grpo", f"seed={work.seed}"])
     engine = replace(config.engine, threads=work.threads, dtype=Dtype(work.dtype))
     rollout = replace(config.rollout, n=work.n, prompts_per_step=work.prompts, max_response_length=work.length)
     return replace(
         config,
-        task=TaskConfig(work.task, work.params, max_turns=work.turns),
+        task=TaskConfig(work.task, work.params),
         model=replace(config.model, path=work.model),
         rollout=rollout,
         engine=engine,
@@ -59,19 +58,17 @@ def compose_workload_config(work: StepWorkload, algorithm: str) -> TrialConfig:
 
 
 def main() -> None:
-    work, algorithm = read_workload(sys.argv[1]), sys.argv[2]
-    config = compose_workload_config(work, algorithm)
+    work = read_workload(sys.argv[1])
+    config = compose_workload_config(work)
     free_memory_and_reset_peak(config)  # sets up the memory allocator, as each trial does
     parts = build_components(config, Path(work.model), LocalLauncher())
     meter, progress = PhaseMeter(work.device), TrialProgress()
-    parameters = sum(parameter.numel() for parameter in parts.engine.policy.parameters())  # type: ignore[attr-defined]
     tokenizer = load_tokenizer(work.model)
-    initial_mib = reset_peak_mib(work.device == "cuda")
+    reset_peak_mib(work.device == "cuda")
 
     def run_round() -> WorkerMessage:
         prompts = encode_prompts(tokenizer, parts.order.batch(progress.step + 1))
         generated, trained = progress.generated_tokens, progress.trained_tokens
-        SEARCHED_PAGES.clear()
         meter.begin("sampling")
         metrics = train_step(
             progress.step + 1, parts, progress, lambda activity: meter.enter(PHASES[activity.partition(" ")[0]])
@@ -82,13 +79,11 @@ def main() -> None:
             "prompt_tokens": work.n * sum(map(len, prompts)),
             "response_tokens": progress.generated_tokens - generated,
             "trained_tokens": progress.trained_tokens - trained,
-            "reply_tokens": work.prompts * work.n * metrics.get(keys.EPISODE_REPLY_TOKENS, 0),
-            "tool_calls": len(SEARCHED_PAGES),
             "updates": work.updates - metrics[keys.BATCH_EMPTY_UPDATES],
             "accuracy": metrics[keys.REWARD_ACCURACY],
         }
 
-    serve({"parameters": parameters, "held_mib": initial_mib, "torch": torch.__version__}, run_round)
+    serve({"torch": torch.__version__}, run_round)
 
 
 if __name__ == "__main__":

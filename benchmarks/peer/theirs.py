@@ -2,10 +2,9 @@
 
     python -m benchmarks.peer.theirs WORK STEPS
 
-Runs in an environment with TRL, but without this project's other packages. The settings make TRL's step equal to
-minrl's: ratios per token, a KL term with the coefficient `kl`, advantages divided by the group's standard deviation,
-old and reference log-probabilities from before the first update, and AdamW with a constant learning rate. Gradient
-checkpointing, logging and saving are off.
+The settings make TRL's step equal to minrl's: ratios per token, a KL term with the coefficient `kl`, advantages divided
+by the group's standard deviation, old and reference log-probabilities from before the first update, and AdamW with a
+constant learning rate. Gradient checkpointing, logging and saving are off.
 """
 
 import contextlib
@@ -21,7 +20,6 @@ from transformers import AutoModelForCausalLM, AutoTokenizer, TrainerCallback
 from trl import GRPOConfig, GRPOTrainer
 
 from benchmarks.peer.meter import PhaseMeter, reset_peak_mib
-from benchmarks.peer.tool_work import RESPONSE_TEMPLATE, SEARCHED_PAGES
 from benchmarks.peer.turns import WorkerMessage, open_parent_channel
 from benchmarks.peer.work import StepWorkload, read_workload
 from minrl.core.rollout import Graded, Verdict
@@ -56,29 +54,6 @@ class MeteredGRPOTrainer(GRPOTrainer):  # type: ignore[misc]
         output = super()._generate_and_score_completions(inputs)
         self.meter.enter("updating")
         return output
-
-
-class MeteredToolTrainer(MeteredGRPOTrainer):
-    """Counts the tokens of all turns. Parsing and running the calls count as sampling, as on minrl's side."""
-
-    def _generate_single_turn(self, *args: Any, **kwargs: Any) -> Any:
-        return GRPOTrainer._generate_single_turn(self, *args, **kwargs)
-
-    def _generate(self, *args: Any, **kwargs: Any) -> Any:
-        self.meter.enter("sampling")
-        with self.as_ours:
-            output = super()._generate(*args, **kwargs)
-        self.meter.enter("scoring")
-        return output
-
-    def _generate_and_score_completions(self, inputs: Any) -> Any:
-        SEARCHED_PAGES.clear()
-        batch = super()._generate_and_score_completions(inputs)
-        sampled = int((batch["completion_mask"] * batch["tool_mask"]).sum())
-        self.counted["response_tokens"] = sampled
-        self.counted["reply_tokens"] = int(batch["completion_mask"].sum()) - sampled
-        self.counted["tool_calls"] = len(SEARCHED_PAGES)
-        return batch
 
 
 class RoundCallback(TrainerCallback):  # type: ignore[misc]
@@ -161,18 +136,8 @@ def build_trl_trainer(
         "prompt": [text.text for text in render_prompts(tokenizer, problems)],
         "number": list(range(len(problems))),
     }
-    if tools := list(getattr(task, "tools", ())):
-        trainer = MeteredToolTrainer
-        tokenizer.response_template = RESPONSE_TEMPLATE
-        rows["prompt"] = [[{"role": "user", "content": problem.prompt}] for problem in problems]
-        trainer_kwargs |= {
-            "tools": tools,
-            "args": build_grpo_config(work, folder, steps, max_tool_calling_iterations=work.turns - 1),
-        }
 
-    def reward(completions: list[Any], number: list[int], **named: Any) -> list[float]:
-        if tools:
-            completions = [messages[-1]["content"] for messages in completions]
+    def reward(completions: list[str], number: list[int], **named: Any) -> list[float]:
         verdicts = [task.verify(problems[i], text) for i, text in zip(number, completions, strict=True)]
         plain = [verdict.verdict if isinstance(verdict, Graded) else verdict for verdict in verdicts]
         return [1.0 if verdict is Verdict.correct else -1.0 for verdict in plain]
@@ -197,9 +162,8 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder, contextlib.suppress(SystemExit):
         trainer = build_trl_trainer(work, steps, folder)
         trainer.add_callback(RoundCallback(trainer, work.updates, send, wait_for_round))
-        parameters = sum(parameter.numel() for parameter in trainer.model.parameters())
-        initial_mib = reset_peak_mib(work.device == "cuda")
-        send({"parameters": parameters, "held_mib": initial_mib, "torch": torch.__version__, "trl": trl.__version__})
+        reset_peak_mib(work.device == "cuda")
+        send({"torch": torch.__version__, "trl": trl.__version__})
         trainer.train()
 
 

@@ -25,21 +25,6 @@ CHAT_TEMPLATE = (
     "{% for c in m.tool_calls or [] %}<tool_call>{{ c.function | tojson }}</tool_call>{% endfor %}<|im_end|>\n"
     "{% endfor %}{% if add_generation_prompt %}<|im_start|>assistant\n{% endif %}"
 )
-RESPONSE_TEMPLATE = {
-    "defaults": {"role": "assistant"},
-    "start_anchor": "<|im_start|>assistant\n",
-    "fields": {
-        "tool_calls": {
-            "open": "<tool_call>",
-            "close": "</tool_call>",
-            "content": "json",
-            "repeats": True,
-            "transform": {"type": "function", "function": "{content}"},
-        },
-        "content": {"content": "text", "close": "<|im_end|>"},
-    },
-}
-SEARCHED_PAGES: list[int] = []  # one entry for each call that has run in this process
 
 
 def draw_words(rng: random.Random, count: int) -> str:
@@ -52,7 +37,6 @@ def search(page: int) -> str:
     Args:
         page: The number of the page.
     """
-    SEARCHED_PAGES.append(page)
     return draw_words(random.Random(page), 16)
 
 

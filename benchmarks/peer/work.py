@@ -1,17 +1,17 @@
-"""Describes the work that both programs do: model, task and sizes. Needs no Hydra, which TRL's environment lacks."""
+"""Describes the work that both programs do: model, task and sizes."""
 
 import json
 import random
-import re
 import zlib
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
 import torch
 from transformers import PreTrainedModel
 
+from benchmarks.peer.paragraphs import NAMES, THINGS
 from minrl.config import ModelConfig, TaskConfig
 from minrl.core.rollout import Problem, Verdict
 from minrl.trainer.custom_code.task_loading import load_task
@@ -21,12 +21,8 @@ from minrl.trainer.data.order import ProblemOrder
 # For `suppress_eos_token`. A token with a logit of -40 is sampled once in e^40 tokens.
 CONSTANT = 1.0
 EOS_WEIGHT = -1000.0
-SMALL_MODEL = ModelConfig(max_positions=256)  # the built-in toy model, 0.2 M parameters
 # 4.2 M parameters
-MEDIUM_MODEL = ModelConfig(hidden_size=256, intermediate_size=1024, num_layers=4, num_heads=8, max_positions=256)
-LONG_MODEL = replace(MEDIUM_MODEL, max_positions=512)
-LONG_WORK = 8, 256  # prompts, and tokens of a response
-CURVE_K, FINAL_K = 2, 4  # responses to each held-out problem, in a whole study
+LONG_MODEL = ModelConfig(hidden_size=256, intermediate_size=1024, num_layers=4, num_heads=8, max_positions=512)
 
 
 @dataclass(frozen=True)
@@ -51,7 +47,6 @@ class StepWorkload:
     device: str = "cpu"
     threads: int = 1
     seed: int = 0
-    turns: int = 10  # the limit for a task with tools
 
     def write(self, file: Path) -> Path:
         file.write_text(json.dumps(asdict(self)))
@@ -120,47 +115,3 @@ class Essays(Coin):
     def train(self) -> Sequence[Problem]:
         prompts = [f"Write a long story about {who} and the lost {what}." for who in NAMES for what in THINGS]
         return [Problem(str(number), prompt, "", "essays", "essays") for number, prompt in enumerate(prompts * 8)]
-
-
-NAMES = ("Tom", "Ada", "Ravi", "Mia", "Ken", "Zoe", "Omar", "Lena")
-THINGS = ("apples", "stamps", "marbles", "books", "coins", "shells", "pencils", "cards")
-STORIES = (
-    "{who} has {a} {what} and buys {b} more. How many {what} does {who} have now?",
-    "{who} has {c} {what} and gives {b} of them away. How many {what} are left?",
-    "There are {a} {what} on each of {b} shelves. How many {what} are there in all?",
-)
-
-
-class Stories:
-    """One-step word problems with small numbers. The answer is the last number of a response."""
-
-    def __init__(self, problems: int = 256) -> None:
-        self._problems = problems
-
-    def train(self) -> Sequence[Problem]:
-        return self._make(0, self._problems)
-
-    def heldout(self) -> Sequence[Problem]:
-        asked = {problem.prompt for problem in self.train()}
-        return [problem for problem in self._make(1, 64) if problem.prompt not in asked]
-
-    def verify(self, problem: Problem, response: str) -> Verdict:
-        numbers = re.findall(r"\d+", response)
-        if not numbers:
-            return Verdict.unparsable
-        return Verdict.correct if numbers[-1] == problem.answer else Verdict.wrong
-
-    @staticmethod
-    def _make(seed: int, count: int) -> list[Problem]:
-        rng = random.Random(seed)
-        made: dict[str, str] = {}
-        while len(made) < count:
-            a = rng.randint(2, 20)
-            b = rng.randint(2, 9)
-            kind = rng.randrange(len(STORIES))
-            told = STORIES[kind].format(who=rng.choice(NAMES), what=rng.choice(THINGS), a=a, b=b, c=a + b)
-            made[told] = str((a + b, a, a * b)[kind])
-        return [
-            Problem(f"{seed}-{number}", prompt, answer, "stories", "stories")
-            for number, (prompt, answer) in enumerate(made.items())
-        ]

@@ -22,9 +22,3 @@ def run_module(monkeypatch: pytest.MonkeyPatch) -> Iterator[RunModule]:
     yield run
     torch.set_num_threads(threads)
     torch.use_deterministic_algorithms(deterministic)
-
-
-@pytest.fixture(scope="session")
-def cache_folder(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """For XDG_CACHE_HOME: the small base model of the benchmarks is trained once for all tests."""
-    return str(tmp_path_factory.mktemp("cache"))

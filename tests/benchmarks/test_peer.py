@@ -1,7 +1,6 @@
 """Both sides of the comparison with TRL do the same, in turns."""
 
 import dataclasses
-import os
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -9,12 +8,13 @@ from pathlib import Path
 import pytest
 import torch
 
-from benchmarks.against_trl import PART, TRL, SpeedCase, check_equal_token_counts, measure_case, real
+from benchmarks.against_trl import PART, SpeedCase, check_equal_token_counts, measure_case
+from benchmarks.page import MINRL, TRL
 from benchmarks.peer.check import compare_update_with_trl
-from benchmarks.peer.environment import TRL_PYTHON_VARIABLE
 from benchmarks.peer.ours import compose_workload_config
+from benchmarks.peer.paragraphs import MIN_WORDS, Paragraphs
 from benchmarks.peer.turns import BenchmarkWorker, SideError, run_alternating_rounds, start_workers
-from benchmarks.peer.work import Coin, StepWorkload, Stories, read_workload, suppress_eos_token
+from benchmarks.peer.work import Coin, StepWorkload, read_workload, suppress_eos_token
 from benchmarks.results import CPU_TIME, CsvResultWriter, read_measurements, select_values_by_round
 from minrl.config import ModelConfig
 from minrl.config.choices import Architecture
@@ -72,21 +72,24 @@ def test_work_is_read_as_written_and_gives_the_trial_s_own_problems(work: StepWo
     assert again == work
     assert [problem.id for problem in again.problems(2)] == [problem.id for problem in work.problems(2)]
     assert len(again.problems(2)) == 8
-    config = compose_workload_config(work, "grpo")
+    config = compose_workload_config(work)
     assert (config.algorithm.clip_ratio_low, config.algorithm.clip_ratio_high) == (work.clip, work.clip)
     assert config.optim.warmup_updates == 0
 
 
-def test_rewards_of_both_tasks_mix() -> None:
+def test_the_rewards_of_the_coin_mix() -> None:
     coin, problem = Coin(), Coin().train()[0]
     verdicts = [coin.verify(problem, str(number)) for number in range(100)]
     assert 30 < verdicts.count(Verdict.correct) < 70
-    stories = Stories()
-    for problem in stories.train()[:20]:
-        assert stories.verify(problem, f"It is 1, no: {problem.answer}.") is Verdict.correct
-        assert stories.verify(problem, f"{problem.answer} or {int(problem.answer) + 1}") is Verdict.wrong
-        assert stories.verify(problem, "many") is Verdict.unparsable
-    assert not {problem.prompt for problem in stories.heldout()} & {problem.prompt for problem in stories.train()}
+
+
+def test_a_story_must_be_one_long_paragraph() -> None:
+    task, story = Paragraphs(), " ".join(["word"] * MIN_WORDS)
+    problem = task.train()[0]
+    assert task.verify(problem, f"{story}\n") is Verdict.correct
+    assert task.verify(problem, f"{story}\nMore.") is Verdict.wrong
+    assert task.verify(problem, story.removeprefix("word")) is Verdict.wrong
+    assert not {problem.prompt for problem in task.heldout()} & {problem.prompt for problem in task.train()}
 
 
 @pytest.mark.long
@@ -107,7 +110,7 @@ def test_a_worker_that_exits_reports_why() -> None:
 @pytest.mark.long
 def test_a_minrl_round_reports_its_token_counts(work: StepWorkload, tmp_path: Path) -> None:
     file = str(work.write(tmp_path / "work.json"))
-    with start_workers({"grpo": [sys.executable, "-m", "benchmarks.peer.ours", file, "grpo"]}, limit_s=200) as begun:
+    with start_workers({"grpo": [sys.executable, "-m", "benchmarks.peer.ours", file]}, limit_s=200) as begun:
         answers = [answer for _, _, answer in run_alternating_rounds(begun, 30, most=2)]
     assert len(answers) == 2
     for answer in answers:
@@ -120,27 +123,16 @@ def test_a_minrl_round_reports_its_token_counts(work: StepWorkload, tmp_path: Pa
 
 
 @pytest.mark.long
-def test_real_work_is_that_of_the_scale(cache_folder: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("XDG_CACHE_HOME", cache_folder)
-    case, config = real(tiny=True), compose(["scale=tiny"])
-    assert case.algorithms == ("grpo", "raftpp", "reinforce_rej")
-    assert case.work.n == config.rollout.n
-    assert {problem.split_set for problem in case.work.load().heldout()} == {"within_reach", "out_of_reach"}
-
-
-@pytest.mark.long
 def test_updates_match_trl(work: StepWorkload, tmp_path: Path) -> None:
-    same = compare_update_with_trl(work, Path(os.environ.get(TRL_PYTHON_VARIABLE, sys.executable)), tmp_path)
+    same = compare_update_with_trl(work, Path(sys.executable), tmp_path)
     assert same.holds
     assert same.largest_loss > 1e-3  # at the first update it is zero on both sides
 
 
-@pytest.mark.skipif(
-    TRL_PYTHON_VARIABLE not in os.environ, reason=f"{TRL_PYTHON_VARIABLE} names no environment with TRL"
-)
+@pytest.mark.long
+@pytest.mark.thorough
 def test_the_benchmark_times_equal_token_counts(work: StepWorkload, tmp_path: Path) -> None:
-    peer = Path(os.environ[TRL_PYTHON_VARIABLE])
     csv = tmp_path / "rounds.csv"
-    measure_case(SpeedCase("small", work, fixed=True), peer, 5, tmp_path, CsvResultWriter(csv, PART))
-    for side in ("grpo", TRL):
+    measure_case(SpeedCase("small", work, fixed=True), Path(sys.executable), 0, tmp_path, CsvResultWriter(csv, PART))
+    for side in (MINRL, TRL):
         assert select_values_by_round(read_measurements(csv), PART, "small", side, CPU_TIME)[1] > 0

@@ -11,7 +11,7 @@ from tests.conftest import ROOT
 
 # Each folder with a module that the repository has, too.
 MODULES = (
-    "benchmarks.memory",
+    "benchmarks.machine",
     "tools.profiling",
     "tests.command",
     "examples.tools",

@@ -4,7 +4,7 @@ The head turns hidden states into logits over V entries. As float32 [B, L, V], t
 tensor. So only response positions reach the head, at most `chunk_tokens` at once. If there are several chunks, the
 backward pass computes their logits again. At most chunk_tokens * V logits exist, in one float32 tensor
 (see below). The head's gradient takes the size of the head once more, or twice while it is added
-up: `benchmarks/memory.py` measures it.
+up.
 
 Liger-Kernel offers the same as one function (LigerFusedLinearScaledCrossEntropyFunction, since 0.8.2: a kernel on
 Hopper, chunks of 512 tokens elsewhere). It takes the head's weight as a tensor of the same type as the states. That

@@ -3,9 +3,11 @@
 import math
 import os
 import random
+import socket
+import struct
 import tempfile
 from collections.abc import Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import replace
 from functools import cache
 from importlib.util import find_spec
@@ -18,7 +20,6 @@ import torch
 import torch.distributed as dist
 from torch import Tensor
 
-from benchmarks.resume import count_tcp_bytes
 from minrl.config import AlgorithmConfig, ModelConfig, TrialConfig
 from minrl.config.compose import compose
 from minrl.core import keys
@@ -52,6 +53,21 @@ SHAPE = ModelConfig(hidden_size=64, intermediate_size=192, num_layers=2, num_hea
 
 Engine = DeepSpeedEngine | TorchEngine
 Trained = tuple[list[dict[str, float]], dict[str, Tensor], Scores]
+
+
+def count_sent_bytes() -> int:
+    """The bytes that this process has sent on its open TCP connections."""
+    bytes_acked, sent = struct.Struct("120xQ"), 0  # in Linux's tcp_info
+    for descriptor in map(int, os.listdir("/proc/self/fd")):
+        with suppress(OSError):  # it is no TCP socket
+            connection = socket.socket(fileno=descriptor)
+            try:
+                sent += bytes_acked.unpack(
+                    connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, bytes_acked.size)
+                )[0]
+            finally:
+                connection.detach()
+    return sent
 
 
 @pytest.fixture(scope="module")
@@ -221,9 +237,9 @@ def a_rank_receives_only_its_part(engine: DeepSpeedEngine, stage: int) -> None:
     state = engine.state()
     weight_bytes = sum(moments["exp_avg"].nbytes for moments in state["optimizer"]["state"].values())
     engine.load_state({**state, "optimizer": {**state["optimizer"], "state": {}}})
-    before, _ = count_tcp_bytes()
+    before = count_sent_bytes()
     engine.load_state(state)
-    sent = count_tcp_bytes()[0] - before
+    sent = count_sent_bytes() - before
     assert sent / weight_bytes == pytest.approx({0: 3, 1: 2, 2: 2, 3: 1.5}[stage], abs=0.25)
     torch.testing.assert_close(engine.state()["optimizer"]["state"], state["optimizer"]["state"], rtol=0, atol=0)
 
