@@ -125,7 +125,7 @@ def render_views(sweep: Path, case: Case, minrl: Minrl) -> dict[str, str]:
         "MLflow": render_mlflow(sweep),
         "notebook": repr(study.table()),
         "dashboard": render_dashboard(sweep),
-        "paper": " ".join(Page(study.publication().table("md")).texts),
+        "paper": " ".join(Page(study.publication(details=True).table("md")).texts),
         "figure": study.figure("differences").layout.meta["finding"],
     }
     return {name: " ".join(text.split()) for name, text in views.items()}
@@ -152,7 +152,8 @@ def test_every_view_has_the_same_result(case: Case, tmp_path: Path, minrl: Minrl
     level = np.mean(list(read_values(sweep, case, case.key)["grpo"].values()))
     if case.key == ACCURACY:
         assert not list_views_without(rf"points above grpo \({100 * level:.1f}%\)", views, "paper")
-        assert re.search(rf"accuracy of averaged weights \(%\).* grpo \d {100 * level:.1f}", views["paper"])
+        assert re.search(rf"grpo \d {100 * level:.1f}", views["paper"])
+        assert re.search(r"(?i)accuracy of averaged weights (\(%\)|in percent)", views["paper"])
     else:
         assert not list_views_without(rf"minus grpo \({level:.3f}\)", views, "paper")
         assert f"{level:.3f}" in views["paper"]

@@ -56,7 +56,8 @@ def describe_best_values(runs: Runs) -> str:
     """For the result of `select_best_runs`: the value of each variant. Empty for other runs."""
     axes = [axis for axis, rule in runs.axis_rules.items() if rule == BEST and axis not in runs.axes]
     cells = dict(zip(runs.read_column("variant"), list_used_axis_values(runs.runs, axes), strict=True))
-    values = [f"{format_best_cell(values)} for {variant}" for variant, values in cells.items() if values]
+    name_variant = runs.display_names.name_variant
+    values = [f"{format_best_cell(values)} for {name_variant(variant)}" for variant, values in cells.items() if values]
     return f"At the best {name_axes(axes)}: {', '.join(values)}" if values else ""
 
 

@@ -275,7 +275,7 @@ def _build_caption_notes(
             f"{join_truncated(unmeasured, _MAX_LISTED_NAMES)}"
         )
     unpaired = [mark for mark in marks if not isnan(mark.share) and not mark.ranked.difference.n]
-    if lacking := [f"{mark.ranked.difference.of} at {mark.place}" for mark in unpaired]:
+    if lacking := [f"{mark.ranked.difference.names[0]} at {mark.place}" for mark in unpaired]:
         notes.append(f"Not drawn for lack of runs: {join_truncated(lacking, _MAX_LISTED_NAMES, '; ')}")
     notes += list_scored_sample_notes(runs)
     return notes

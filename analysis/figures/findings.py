@@ -93,7 +93,7 @@ def _list_differences(comparisons: Comparisons, column: EndpointColumn) -> str:
     for result in sorted(column.ranked, key=lambda result: not result.is_clear):
         cell = described.cells[result.difference.of]
         is_withheld = result.is_in_doubt or result.difference.untested is not None
-        cells.append(f"{result.difference.of} {cell.text}" + (f" ({cell.verdict})" if is_withheld else ""))
+        cells.append(f"{result.difference.names[0]} {cell.text}" + (f" ({cell.verdict})" if is_withheld else ""))
     return f"{described.title}: {join_truncated(cells, _MAX_NAMED)}"
 
 

@@ -30,6 +30,8 @@ from minrl.analysis.measures.outcomes import (
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.intervals import t_interval
 from minrl.core import keys
+from minrl.core.escapes import safe_figure_label
+from minrl.records.display_names import HELD_OUT
 
 BASE_MODEL_STYLE = SeriesStyle("base model (step 0)", GREY, "dot")
 _MARGIN = 0.05  # margin beyond the first and the last k, in decades
@@ -48,7 +50,9 @@ def draw_pass_at_k(runs: Runs) -> Drawing:
         "pass@1 is average@k, its unbiased estimate",
         *describe_clipped_intervals(data["low"], data["high"]),
     ]
-    titles = [{keys.VAL_ALL: "All held-out problems"}.get(name, name.replace("_", " ").capitalize()) for name in sets]
+    given = {name: safe_figure_label(text) for name, text in runs.display_names.benchmarks.items()}
+    given[keys.VAL_ALL] = given.get(HELD_OUT, "All held-out problems")
+    titles = [given.get(name, name.replace("_", " ").capitalize()) for name in sets]
     legend_names = [BASE_MODEL_STYLE.name, *(style.name for style in styles.values())]
     columns = min(3, len(sets))
     heading = FigureHeading("Problems solved in k tries", _describe_pass_at_k_change(runs, data))

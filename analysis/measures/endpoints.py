@@ -383,9 +383,13 @@ def with_benchmark_name(endpoint: Endpoint, names: DisplayNames) -> Endpoint:
     evaluation, measured = keys.split_evaluation_key(endpoint.key)
     section, _, rest = measured.partition("/")
     split_set = rest.partition("/")[0]
+    label = endpoint.label
+    named = [part for part in endpoint.key.split("/")[:-1] if part in names.benchmarks]
+    if named and endpoint.key in label:  # a custom trainer's metric, such as eval/gsm8k/acc
+        words = f"{endpoint.key.rpartition('/')[2]} on {names.name_benchmark('/'.join(named))}"
+        return replace(endpoint, shown_as=label.replace(endpoint.key, words))
     if not names.benchmarks or section not in ("val", "final", "averaged", "base_final"):
         return endpoint
-    label = endpoint.label
     benchmark = "/".join(part for part in (evaluation, split_set) if part and part != keys.VAL_ALL)
     if not benchmark and HELD_OUT in names.benchmarks and "held-out " in label:
         label = f"{label.replace('held-out ', '', 1)} on {names.name_benchmark(HELD_OUT)}"

@@ -17,6 +17,8 @@ MAX_COLUMNS = 8  # of numbers; further ones continue below
 _MAX_NARROW_COLUMNS = 2  # columns of numbers that fit into one column of a two-column page
 _MAX_PAGE_ROWS = 20  # rows that fit a page; more get smaller type
 _HEADING_WIDTH, _NAME_WIDTH = 14, 18  # characters in a line
+_MAX_WORD = 16  # characters that need no break
+_NAME_PART = re.compile(rf".{{1,{_MAX_WORD}}}?(?:[._:/=](?=\D)|$)|.{{1,{_MAX_WORD}}}")
 
 
 def render_markdown_table(table: PaperTable) -> str:
@@ -101,9 +103,11 @@ def _render_tabular(table: PaperTable) -> Iterator[str]:
     yield _join_latex_row(["Variant", table.counted, *map(_format_latex_heading, headings)])
     yield r"\midrule"
     for index, row in enumerate(table.rows):
+        if index and index == table.num_base_rows:
+            yield r"\midrule"
+        elif index and is_stacked:
+            yield r"\addlinespace[2pt]"
         if is_stacked:
-            if index > 0:
-                yield r"\addlinespace[2pt]"
             yield from _render_two_line_row(row)
         else:
             means = [_format_mean_and_sd(cell) for cell in row.cells] if has_means else []
@@ -162,14 +166,34 @@ def _format_latex_difference(cell: TableCell) -> str:
     return _typeset_sign(cell.difference).replace(TIMES, r"$\times$") + interval + marks
 
 
+def _escape_breakable(text: str) -> str:
+    """Escapes text, and lets a line end within long names such as ``algorithm.clip_ratio_high``."""
+    words = (
+        r"\allowbreak{}".join(map(escape_latex, _NAME_PART.findall(word)))
+        if len(word) > _MAX_WORD
+        else escape_latex(word)
+        for word in text.split()
+    )
+    return " ".join(words)
+
+
+def _render_latex_settings(settings: Sequence[tuple[str, str]]) -> Iterator[str]:
+    """Each row is a paragraph, because a tabular could not continue in the next column or on the next page."""
+    if not settings:
+        return
+    yield ""
+    yield r"\begingroup\footnotesize\setlength{\parindent}{0pt}\setlength{\parskip}{2pt}\medskip\hrule\nobreak"
+    for name, value in settings:
+        left = rf"\parbox[t]{{0.36\linewidth}}{{\raggedright\strut {_escape_breakable(name)}\strut}}"
+        yield rf"{left}\hfill\parbox[t]{{0.6\linewidth}}{{\raggedright\strut {_escape_breakable(value)}\strut}}\par"
+    yield r"\smallskip\hrule\medskip\endgroup"
+
+
 def render_methods(paragraph: str, settings: Sequence[tuple[str, str]], format: str) -> str:
     """The paragraph, and the table of settings if there are any. format: tex, md or txt."""
     if format == "tex":
-        rows = [_join_latex_row([escape_latex(name), escape_latex(value)]) for name, value in settings]
-        columns = r"@{}p{0.36\linewidth}p{0.56\linewidth}@{}"
-        table = [r"\begin{center}\footnotesize", rf"\begin{{tabular}}{{{columns}}}", r"\hline", *rows, r"\hline"]
-        lines = [escape_latex(paragraph), *(["", *table, r"\end{tabular}", r"\end{center}"] if settings else [])]
-        return prepend_latex_macros("\n".join(lines) + "\n")
+        lines = [r"\begin{sloppypar}", _escape_breakable(paragraph), r"\end{sloppypar}"]
+        return prepend_latex_macros("\n".join([*lines, *_render_latex_settings(settings)]) + "\n")
     if format == "md":
         cells = [list(map(_escape_markdown_cell, row)) for row in settings]
         lines = [

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 import pandas as pd
@@ -12,19 +12,28 @@ from minrl.analysis.compare.baseline_table import EndpointColumn
 from minrl.analysis.compare.best_values import VariantChoice
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference
 from minrl.analysis.compare.estimator import ComparisonMethod
-from minrl.analysis.compare.notes import RUN_NOTE_KINDS, ComparisonNote, NoteKind, exclude_note_kinds
+from minrl.analysis.compare.notes import ComparisonNote
 from minrl.analysis.compare.result_columns import name_with_weights
 from minrl.analysis.compare.result_table import format_effect_with_unit
 from minrl.analysis.compare.run_usage import join_with_conjunction
-from minrl.analysis.compare.training_notes import EQUAL_TOKENS_ADVICE
-from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, is_mean_of_sets
 from minrl.analysis.measures.endpoints import EARLY
 from minrl.analysis.measures.histories import complete_metric_key
 from minrl.analysis.measures.statuses import FAILED_STATUSES
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.paper_table import describe_holm_correction
-from minrl.analysis.publication.results import PublicationResults, format_as_sentence
-from minrl.analysis.publication.settings_table import list_recorded_settings
+from minrl.analysis.publication.results import (
+    BASE_MODEL,
+    PublicationResults,
+    format_as_sentence,
+    list_notes_without_advice,
+)
+from minrl.analysis.publication.settings_table import (
+    SettingRow,
+    describe_generated_tokens,
+    list_program_settings,
+    list_standard_settings,
+)
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges, has_base_model_per_seed, list_base_seeds
 from minrl.analysis.runs.resolved_sources import list_stored_import_warnings
@@ -51,6 +60,7 @@ _TEST_DESCRIPTIONS = {
         "we report differences without a test, because the runs do not show how much a repeat would differ"
     ),
 }
+_MAX_NAMED = 3  # variants with the most frequent value of a setting
 _EVAL_FORMATS = {"accuracy": "{}", "shots": "{}-shot", "limit": "limit {}"}  # settings that evaluation tools record
 
 
@@ -58,6 +68,7 @@ def build_methods_paragraph(results: PublicationResults) -> str:
     """The paragraph as plain text. Raises `ConfigError` if no variant can be compared with the baseline."""
     sections = (
         _describe_study_design,
+        _describe_differences,
         _describe_seeds,
         _describe_training_budget,
         _describe_endpoints,
@@ -72,8 +83,59 @@ def build_methods_paragraph(results: PublicationResults) -> str:
 
 
 def list_training_settings(results: PublicationResults) -> list[tuple[str, str]]:
-    """The rows of the table that follows the paragraph. Only minrl's trainer records its settings."""
-    return list_recorded_settings(results.comparisons.runs, _select_standard_runs(results))
+    """The rows of the table that follows the paragraph. Those in which the variants differ come first."""
+    rows = sorted(_list_setting_rows(results), key=lambda row: not row.differs)
+    texts = [(row.name, _format_setting_row(results, row)) for row in rows]
+    if tokens := describe_generated_tokens(results.comparisons.runs, _select_standard_runs(results)):
+        texts.append(("Tokens generated in a run's training", tokens))
+    return texts
+
+
+def _list_setting_rows(results: PublicationResults) -> list[SettingRow]:
+    """Imported runs have none, because their files do not say which settings matter."""
+    table, histories = _select_trained_runs(results), results.comparisons.histories
+    programs = table[histories.sets_own_length[table.index].to_numpy(dtype=bool)]
+    standard = list_standard_settings(results.comparisons.runs, _select_standard_runs(results))
+    return [*standard, *list_program_settings(programs)]
+
+
+def _format_setting_row(results: PublicationResults, row: SettingRow) -> str:
+    """``4``, or ``4 for GRPO and RAFT; 8 for DAPO``."""
+    trained = [variant for variant in results.variants if variant != results.untrained]
+    by_text: dict[str, list[str]] = {}
+    for variant in filter(row.by_variant.__contains__, trained):
+        by_text.setdefault(row.by_variant[variant], []).append(variant)
+    if list(by_text.values()) == [trained]:
+        return next(iter(by_text))
+    parts = {text: f"{text} for {results.join_variants(variants)}" for text, variants in by_text.items()}
+    usual = max(by_text, key=lambda text: len(by_text[text]), default="")
+    if len(by_text.get(usual, ())) > _MAX_NAMED and row.by_variant.keys() >= set(trained):
+        del parts[usual]
+        parts[usual] = f"{usual} for all others"
+    return "; ".join(parts.values())
+
+
+def _describe_differences(results: PublicationResults) -> Iterator[str]:
+    """How each variant differs from the baseline, or from the first variant if the baseline is not trained."""
+    rows = _list_setting_rows(results)
+    variants = [variant for variant in results.variants if any(variant in row.by_variant for row in rows)]
+    for variant in variants[1:]:
+        name, baseline = results.name_variant(variant), results.name_variant(variants[0])
+        shared = [row for row in rows if {variant, variants[0]} <= row.by_variant.keys()]
+        changes = [
+            f"{_lower_first(row.name)} ({row.by_variant[variant]})"
+            for row in shared
+            if row.by_variant[variant] != row.by_variant[variants[0]]
+        ]
+        if changes:
+            yield f"{name} differs from {baseline} in {join_with_conjunction(changes)}."
+        else:
+            yield f"{name} has {'the same settings as' if shared else 'another trainer than'} {baseline}."
+
+
+def _lower_first(name: str) -> str:
+    """``clip range`` for ``Clip range``. ``KL coefficient`` and ``LoRA`` stay."""
+    return name.lower() if name == name.capitalize() else name
 
 
 def _select_trained_runs(results: PublicationResults) -> pd.DataFrame:
@@ -88,15 +150,10 @@ def _select_standard_runs(results: PublicationResults) -> pd.DataFrame:
     return table[table.index.isin(histories.last.index[histories.is_standard])]
 
 
-def _join_variant_names(results: PublicationResults, variants: Iterable[object]) -> str:
-    wanted = set(variants)
-    return join_with_conjunction(variant for variant in results.variants if variant in wanted)
-
-
 def _each_run_phrase(results: PublicationResults, table: pd.DataFrame) -> str:
     """``Each run``, or ``Each run of A and B`` if the table has only some of the variants."""
     is_all = set(table["variant"]) == set(_select_trained_runs(results)["variant"])
-    return "Each run" if is_all else f"Each run of {_join_variant_names(results, table['variant'])}"
+    return "Each run" if is_all else f"Each run of {results.join_variants(table['variant'])}"
 
 
 def _each_variant_phrase(results: PublicationResults) -> str:
@@ -114,9 +171,9 @@ def _describe_study_design(results: PublicationResults) -> Iterator[str]:
     comparisons = results.comparisons
     standard_runs = _select_standard_runs(results)
     others = [variant for variant in results.variants if variant != results.against]
-    yield f"We compared {_join_variant_names(results, others)} with the baseline {results.against}."
-    if results.untrained is not None:
-        yield f"The variant {results.untrained} is the untrained model."
+    yield f"We compared {results.join_variants(others)} with the baseline {results.name_variant(results.against)}."
+    if results.untrained is not None and (name := results.name_variant(results.untrained)) != BASE_MODEL:
+        yield f"The variant {name} is the untrained model."
     if omitted := {str(name) for runs in comparisons.sources for name in runs.runs["variant"]} - set(results.variants):
         yield f"This comparison leaves out {pluralize(len(omitted), 'other variant')} of the study."
     if len(standard_runs):
@@ -151,7 +208,7 @@ def _describe_seeds(results: PublicationResults) -> Iterator[str]:
         counts = []
         for count, variants in groups.items():
             preposition = "of each of" if len(variants) > 1 else "of"
-            counts.append(f"{count} {preposition} {_join_variant_names(results, variants)}")
+            counts.append(f"{count} {preposition} {results.join_variants(variants)}")
         yield f"The study has {'; '.join(counts)}."
     if (
         _format_distinct_values(_select_standard_runs(results), BASE_SEED)
@@ -192,8 +249,10 @@ def _describe_endpoints(results: PublicationResults) -> Iterator[str]:
     columns = results.columns
     has_mean = any(column.endpoint == BENCHMARK_MEAN for column in columns)
     others = [column for column in columns if not column.is_headline]
+    stated = {evaluation.endpoint for evaluation in results.evaluations}
     if has_mean:
-        others = [column for column in others if column.endpoint not in results.benchmark_names]
+        stated |= results.benchmark_ids.keys() | ({BENCHMARK_MEAN} - {column.endpoint for column in results.described})
+    others = [column for column in others if column.endpoint not in stated]
     if main:
         verb = "endpoint is" if len(main) == 1 else "endpoints are"
         yield f"The main {verb} {join_with_conjunction(_describe_endpoint(results, column) for column in main)}."
@@ -204,13 +263,15 @@ def _describe_endpoints(results: PublicationResults) -> Iterator[str]:
         benchmark_list = join_with_conjunction(
             _describe_benchmark(results, name) for name in comparisons.endpoints.benchmarks
         )
-        yield f"The benchmarks are {benchmark_list}. Each has the same weight in the mean."
+        is_mean_shown = any(column.endpoint == BENCHMARK_MEAN for column in results.described)
+        weights = " Each has the same weight in the mean." if is_mean_shown or is_mean_of_sets(comparisons.runs) else ""
+        yield f"The {'main ' if results.evaluations else ''}benchmarks are {benchmark_list}.{weights}"
     yield from _describe_evaluation_size(results, (main or columns)[0])
     if side := [column.name for column in results.described if column.role == "side"]:
         yield f"We also report the {join_with_conjunction(side, 'and the')}, without a test."
     for name, evaluation in {item.label.partition("/")[0]: item for item in results.evaluations}.items():
         changes = f", with {join_with_conjunction(evaluation.settings)}" if evaluation.settings else ""
-        yield f"{name} is a further evaluation of the trained models{changes}."
+        yield f"{results.name_benchmark(name)} is a further benchmark{changes}."
         yield from [f"{evaluation.note}."] if evaluation.note else []
     if sample := describe_scored_sample(comparisons.runs):
         yield f"{sample}."
@@ -245,7 +306,7 @@ def _describe_benchmark(results: PublicationResults, name: str) -> str:
         for key, form in _EVAL_FORMATS.items()
         if (text := _format_distinct_values(table, f"{key}.{name}"))
     ]
-    return name + (f" ({', '.join(settings)})" if settings else "")
+    return results.name_benchmark(name) + (f" ({', '.join(settings)})" if settings else "")
 
 
 def _describe_evaluation_size(results: PublicationResults, column: EndpointColumn) -> Iterator[str]:
@@ -262,7 +323,7 @@ def _describe_evaluation_size(results: PublicationResults, column: EndpointColum
         return
     name, when = keys.split_evaluation_key(key)[0], "Each evaluation during training"
     if key.startswith(keys.AFTER_TRAINING):
-        when = f"The evaluation {name or 'after training'}"
+        when = f"The evaluation on {results.name_benchmark(name)}" if name else "The evaluation after training"
         sizes = runs.metrics[
             runs.metrics["key"] == keys.evaluation_key(name, keys.final_key(keys.VAL_ALL, keys.PROBLEMS))
         ]
@@ -305,7 +366,7 @@ def _describe_test_scope(
         endpoints = [difference.label for difference in members if difference.of == variant]
         is_all = len(endpoints) == sum(difference.of == variant for difference in compared)
         by_endpoints.setdefault("" if is_all else f" in {join_with_conjunction(endpoints)}", []).append(variant)
-    subjects = [_join_variant_names(results, variants) + scope for scope, variants in by_endpoints.items()]
+    subjects = [results.join_variants(variants) + scope for scope, variants in by_endpoints.items()]
     return f"for {' and for '.join(subjects)}, "
 
 
@@ -332,7 +393,7 @@ def _describe_best_values(results: PublicationResults) -> Iterator[str]:
             reported = " and ".join(f"{name} = {format_setting_value(choice.kept.get(name))}" for name in tried)
         by_text.setdefault(f"we tuned {_format_search_space(tried)}, and report {reported}", []).append(variant)
     for text, variants in by_text.items():
-        yield f"For {_join_variant_names(results, variants)}, {text}."
+        yield f"For {results.join_variants(variants)}, {text}."
     if list_dropped_values(results.comparisons.runs):
         yield (
             f"After {FIRST_SEEDS} seeds, a value got no further ones once it trailed the best by more than "
@@ -363,7 +424,7 @@ def _describe_tuning(results: PublicationResults) -> Iterator[str]:
         if seeds:
             noun = "seeds" if len(seeds) > 1 else "seed"
             seed_note = f", on separate runs with {noun} {format_seed_ranges(seeds)}"
-        variants = _each_variant_phrase(results) if is_all else _join_variant_names(results, rows["variant"])
+        variants = _each_variant_phrase(results) if is_all else results.join_variants(rows["variant"])
         yield f"For {variants}, we tuned {_format_search_space(search_space)}{seed_note}."
         for key in search_space:
             if key in rows:
@@ -372,7 +433,7 @@ def _describe_tuning(results: PublicationResults) -> Iterator[str]:
                     by_value.setdefault(
                         join_with_conjunction(dict.fromkeys(map(format_setting_value, part[key])), "or"), []
                     ).append(str(variant))
-                chosen = [f"{value} for {_join_variant_names(results, names)}" for value, names in by_value.items()]
+                chosen = [f"{value} for {results.join_variants(names)}" for value, names in by_value.items()]
                 text = "; ".join(chosen) if len(chosen) > 1 else f"{next(iter(by_value))} for all of them"
                 yield f"The chosen {key} is {text}."
     if records:
@@ -386,12 +447,12 @@ def _describe_failed_runs(results: PublicationResults) -> Iterator[str]:
     for difference in differences:
         # Runs without a partner count in the comparisons of other variants.
         accounts = [run for run in difference.accounts if difference.n or run.unused != run_usage.NO_PARTNER]
-        lines = (*run_usage.build_run_notes(accounts), *_list_notes_without_advice(difference))
+        lines = (*run_usage.build_run_notes(accounts), *list_notes_without_advice(difference))
         by_endpoint.setdefault(difference.definition.label, []).extend(lines)
     if not_compared := {difference.of for difference in differences} - {
         difference.of for difference in differences if difference.n
     }:
-        yield f"We could not compare {_join_variant_names(results, not_compared)} with the baseline."
+        yield f"We could not compare {results.join_variants(not_compared)} with the baseline."
     runs = [run for difference in differences for run in difference.accounts]
     if all(run.used for run in runs):
         yield "The analysis leaves out none of these runs."
@@ -406,20 +467,11 @@ def _describe_failed_runs(results: PublicationResults) -> Iterator[str]:
     yield from _describe_collapsed_runs(results)
 
 
-def _list_notes_without_advice(difference: PairedDifference) -> Iterator[ComparisonNote]:
-    """The notes that are not about single runs. A paper has the reason for a missing test, but not its remedy."""
-    for note in exclude_note_kinds(difference.notes, *RUN_NOTE_KINDS):
-        if note.kind is NoteKind.not_tested and difference.failure:
-            yield ComparisonNote(note.kind, note.variants, difference.failure.reason, note.label)
-        else:
-            yield ComparisonNote(note.kind, note.variants, note.text.removesuffix(EQUAL_TOKENS_ADVICE), note.label)
-
-
 def _describe_collapsed_runs(results: PublicationResults) -> Iterator[str]:
     column = (results.main or results.columns)[0]
     runs = [run for difference in results.differences for run in difference.accounts]
     effects = [
-        f"{format_effect_with_unit(rest)} instead of {format_effect_with_unit(ranked.difference)} for {rest.of}"
+        f"{format_effect_with_unit(rest)} instead of {format_effect_with_unit(ranked.difference)} for {rest.names[0]}"
         for ranked in column.ranked
         if (rest := ranked.difference.without_collapsed) is not None
     ]
@@ -469,10 +521,10 @@ def _describe_unrecorded_details(results: PublicationResults) -> Iterator[str]:
     if len(others) and not any(difference.over_problems for difference in results.differences):
         missing.append("the size of the evaluation")
     if missing:
-        scope = f" for {_join_variant_names(results, others['variant'])}" if len(others) and len(standard_runs) else ""
+        scope = f" for {results.join_variants(others['variant'])}" if len(others) and len(standard_runs) else ""
         yield f"Not recorded by minrl{scope}: {join_with_conjunction(missing)}."
     tuned = {variant for _, part in _list_tuning_records(results) for variant in part["variant"]}
     tuned.update(_list_searched_variants(results))
     if untuned := set(table["variant"]) - tuned:
-        scope = f" for {_join_variant_names(results, untuned)}" if tuned else ""
+        scope = f" for {results.join_variants(untuned)}" if tuned else ""
         yield f"No tuning of hyperparameters is recorded{scope}."

@@ -1,4 +1,4 @@
-"""Builds the table of variants by benchmarks or endpoints with its caption, as plain text for any format."""
+"""Builds the table of variants by benchmarks with its caption, as plain text for any format."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -8,18 +8,28 @@ from string import ascii_lowercase
 from minrl.analysis.compare.baseline_table import LATE_NOTE, summarize_row_issues
 from minrl.analysis.compare.difference import PLUS_MINUS, TIMES
 from minrl.analysis.compare.estimator import ComparisonMethod
-from minrl.analysis.compare.notes import NO_TEST_NOTE_KINDS, RUN_NOTE_KINDS, exclude_note_kinds
+from minrl.analysis.compare.notes import NO_TEST_NOTE_KINDS, NoteKind, exclude_note_kinds
 from minrl.analysis.compare.ranking import FEW_RUNS_CAVEAT, SINGLE_RUN_CAVEAT, AdjustedDifference, are_single_runs
 from minrl.analysis.compare.result_columns import name_with_weights
-from minrl.analysis.compare.result_table import NOT_COMPARED, RATIO, ResultCell, ResultColumn, describe_untested_columns
-from minrl.analysis.compare.run_usage import join_with_conjunction
-from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
+from minrl.analysis.compare.result_table import NOT_COMPARED, RATIO, ResultCell, describe_untested_columns
+from minrl.analysis.compare.run_usage import join_with_conjunction, merge_endpoint_notes
 from minrl.analysis.measures.budget import describe_budget
-from minrl.analysis.measures.outcomes import is_averaged_weights_key
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.publication.results import PublicationResults, format_as_sentence
+from minrl.analysis.publication.headings import (
+    describe_columns,
+    format_column_heading,
+    has_benchmark_columns,
+    name_benchmark_columns,
+)
+from minrl.analysis.publication.results import (
+    BASE_MODEL,
+    PublicationResults,
+    list_notes_without_advice,
+)
 from minrl.analysis.runs.replicates import has_base_model_per_seed, list_base_seeds
 from minrl.analysis.statistics.means import MIN_UNITS
+from minrl.config.base_evaluation import NO_BASE_EVALUATION
+from minrl.records.display_names import UNTRAINED_VARIANT
 
 DASH = "\N{EN DASH}"
 TEST_NAMES = {ComparisonMethod.paired: "paired t test", ComparisonMethod.welch: "Welch's t test"}
@@ -56,6 +66,7 @@ class PaperTable:
     """A results table with its caption, as plain text.
 
     Attributes:
+        num_base_rows: How many of the first rows have a model before training.
         counted: The heading of `TableRow.count`: Seeds or Runs.
         headings: One for each cell of a row.
         footnotes: Texts by letter.
@@ -66,6 +77,7 @@ class PaperTable:
     rows: Sequence[TableRow]
     caption: str
     footnotes: Mapping[str, str]
+    num_base_rows: int = 0
 
 
 @dataclass
@@ -84,7 +96,8 @@ def build_paper_table(results: PublicationResults) -> PaperTable:
     footnotes = _FootnoteLetters()
     status_notes = summarize_row_issues(results.columns)
     tested = {(column.endpoint, entry.difference.of): entry for column in results.columns for entry in column.ranked}
-    rows = []
+    base_rows = _build_base_rows(results)
+    rows = list(base_rows)
     for variant in results.variants:
         letter = footnotes.assign_letter(f"Runs: {status_notes[variant]}." if variant in status_notes else "")
         cells = [
@@ -93,20 +106,21 @@ def build_paper_table(results: PublicationResults) -> PaperTable:
         ]
         if variant == results.against and results.comparisons.budget is not XAxis.step:  # each pair has its own level
             cells = [TableCell(difference="baseline")] * len(cells)
-        rows.append(TableRow(variant, letter, _format_seed_count(results, variant), cells))
+        rows.append(TableRow(results.name_variant(variant), letter, _format_seed_count(results, variant), cells))
     runs = results.comparisons.runs
     count_heading = (
         "Runs"
         if runs.seedless_ids or (len(list_base_seeds(runs)) > 1 and not has_base_model_per_seed(runs))
         else "Seeds"
     )
-    headings = [_format_column_heading(results, column) for column in results.described]
-    caption = " ".join(
-        [_format_table_title(results), *_describe_cell_contents(results, rows), *_describe_caveats(results)]
-    )
-    return PaperTable(
-        count_heading, headings, rows, caption, {letter: text for text, letter in footnotes.letters.items()}
-    )
+    benchmarks = name_benchmark_columns(results)
+    headings = [format_column_heading(results, column, benchmarks) for column in results.described]
+    sentences = [*describe_columns(results, benchmarks), *_describe_cell_contents(results, rows)]
+    if base_rows and any(NO_BASE_EVALUATION in column.notes for column in results.described):
+        sentences.append(NO_BASE_EVALUATION)
+    caption = " ".join([*sentences, *_describe_caveats(results)])
+    by_letter = {letter: text for text, letter in footnotes.letters.items()}
+    return PaperTable(count_heading, headings, rows, caption, by_letter, len(base_rows) + bool(results.untrained))
 
 
 def _lay_out_cell(cell: ResultCell, ranked: AdjustedDifference | None, footnotes: _FootnoteLetters) -> TableCell:
@@ -147,42 +161,33 @@ def _format_seed_count(results: PublicationResults, variant: str) -> str:
     return str(low) if low == high else f"{low}{DASH}{high}"
 
 
-def _has_benchmarks(results: PublicationResults) -> bool:
-    return bool(results.benchmark_names) and set(results.benchmark_names) <= {
-        column.endpoint for column in results.columns
-    }
+def _build_base_rows(results: PublicationResults) -> list[TableRow]:
+    """The scores before training, unless a variant has them. Variants that start from other models get their own."""
+    if results.untrained is not None:
+        return []
+    scores = {column.endpoint for column in results.columns if column.definition.survives_stop or column.is_headline}
+    scores |= {column.endpoint for column in results.described if column.role in ("side", "evaluation")}
+    scores |= results.benchmark_ids.keys()
 
+    def read_levels(variant: str) -> tuple[str, ...]:
+        return tuple(column.cells[variant].before if column.endpoint in scores else "" for column in results.described)
 
-def _format_column_heading(results: PublicationResults, column: ResultColumn) -> str:
-    if _has_benchmarks(results) and column.endpoint in (BENCHMARK_MEAN, *results.benchmark_names):
-        return results.benchmark_names.get(column.endpoint, "Mean")
-    definition = results.comparisons.endpoints.define(column.endpoint)
-    name = column.heading if column.role in ("side", "evaluation") else column.name
-    is_users_name = column.role == "evaluation" or name.startswith(definition.key)
-    heading = name if is_users_name else name[0].upper() + name[1:]
-    return f"{heading} ({column.mean_unit})" if column.mean_unit else heading
-
-
-def _format_table_title(results: PublicationResults) -> str:
-    compared = f"compared with {results.against}{results.comparisons.budget.at_equal}"
-    if not _has_benchmarks(results):
-        return f"Variants {compared}."
-    benchmarks = [column for column in results.described if column.endpoint in results.benchmark_names]
-    shares = [results.benchmark_names[column.endpoint] for column in benchmarks if column.mean_unit == "%"]
-    if len(shares) == len(benchmarks):
-        unit = " in percent"
-    elif shares:
-        unit = f" ({join_with_conjunction(shares)} in percent)"
-    else:
-        unit = ""
-    first = results.comparisons.endpoints.define(benchmarks[0].endpoint)
-    description = first.with_description(
-        first.when, "scores of averaged weights" if is_averaged_weights_key(first.key) else "scores"
-    ).words
-    title = format_as_sentence(f"{description} on {len(benchmarks)} benchmarks{unit}, {compared}")
-    if any(column.endpoint == BENCHMARK_MEAN for column in results.described):
-        title += " The mean gives each benchmark the same weight."
-    return title
+    notes = (note for difference in results.differences for note in difference.notes)
+    others = {note.variants[0] for note in notes if note.kind is NoteKind.before_training}
+    by_levels: dict[tuple[str, ...], list[str]] = {}
+    for variant in results.variants:
+        by_levels.setdefault(read_levels(variant if variant in others else results.against), []).append(variant)
+    name = BASE_MODEL if UNTRAINED_VARIANT in results.variants else results.name_variant(UNTRAINED_VARIANT)
+    return [
+        TableRow(
+            name if len(by_levels) == 1 else f"{name} of {results.join_variants(variants)}",
+            marks="",
+            count="",
+            cells=[TableCell(level.removesuffix("%")) for level in levels],
+        )
+        for levels, variants in by_levels.items()
+        if any(levels)
+    ]
 
 
 def _describe_cell_contents(results: PublicationResults, rows: Sequence[TableRow]) -> Iterator[str]:
@@ -200,7 +205,7 @@ def _describe_cell_contents(results: PublicationResults, rows: Sequence[TableRow
         if tests
         else ""
     )
-    yield f"Each variant has {first}its difference from {results.against}{interval}."
+    yield f"Each variant has {first}its difference from {results.name_variant(results.against)}{interval}."
     if tests:
         yield f"*: significant at 5%{describe_holm_correction(results)}."
         if any(difference.n and difference.method is ComparisonMethod.numbers for difference in results.differences):
@@ -223,22 +228,23 @@ def describe_holm_correction(results: PublicationResults) -> str:
     joint = [column for column in results.columns if column.family > 1]
     separate = [column for column in results.columns if column.family == 1]
     sizes = {sum(1 for ranked in column.ranked if ranked.difference.n) for column in separate}
+    noun = "endpoint" if results.details or results.metrics or not results.evaluations else "benchmark"
     if joint:
         size = sum(1 for column in joint for ranked in column.ranked if ranked.difference.n)
         scope = (
-            "on the benchmarks and their mean"
-            if _has_benchmarks(results)
+            f"on {'the main' if results.evaluations else 'the'} benchmarks and their mean"
+            if has_benchmark_columns(results)
             else f"in {join_with_conjunction(name_with_weights(column.definition) for column in joint)}"
         )
-        others = ", and separately for each other endpoint" if separate else ""
+        others = f", and separately for each other {'endpoint' if results.details else 'score'}" if separate else ""
         return f" after Holm's correction for all {size} comparisons {scope}{others}"
     several = len(separate) > 1
     if max(sizes) < 2:
-        return ", without correction for the number of endpoints" if several else ""
+        return f", without correction for the number of {noun}s" if several else ""
     count = f"{max(sizes)} " if len(sizes) == 1 else ""
     text = f" after Holm's correction for the {count}comparisons"
     if several:
-        text += ", separately for each endpoint"
+        text += f", separately for each {noun}"
     return text
 
 
@@ -249,8 +255,8 @@ def _describe_caveats(results: PublicationResults) -> Iterator[str]:
         yield describe_budget(comparisons.budget)
     elif any(difference.definition.is_late for difference in differences):
         yield LATE_NOTE
-    if results.untrained is not None:
-        yield f"The row {results.untrained} is the untrained model."
+    if results.untrained is not None and (name := results.name_variant(results.untrained)) != BASE_MODEL:
+        yield f"The row {name} is the untrained model."
     yield from results.selection_notes
     yield from (f"{evaluation.note}." for evaluation in results.evaluations if evaluation.note)
     if len(comparisons.looks.sizes) > 1:
@@ -260,6 +266,6 @@ def _describe_caveats(results: PublicationResults) -> Iterator[str]:
         yield "Paired differences use only the seeds that both variants have."
     if any(run.collapse and run.used for difference in differences for run in difference.accounts):
         yield "Collapsed runs are included."
-    notes = (note for difference in differences for note in difference.notes)
-    for note in exclude_note_kinds(notes, *RUN_NOTE_KINDS, *NO_TEST_NOTE_KINDS):  # those are in the footnotes
-        yield f"{note.capitalized}."
+    notes = (note for difference in differences for note in list_notes_without_advice(difference))
+    by_label = merge_endpoint_notes({"": exclude_note_kinds(notes, *NO_TEST_NOTE_KINDS)})  # those are in the footnotes
+    yield from (f"{note.capitalized}." for note in by_label)

@@ -1,12 +1,13 @@
 """Selects the columns and rows that the table, the methods and the summary of a comparison share."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
 from minrl.analysis.compare.baseline_table import EndpointColumn, compare_named_evaluations, compare_with_baseline
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference
+from minrl.analysis.compare.notes import RUN_NOTE_KINDS, ComparisonNote, NoteKind, exclude_note_kinds
 from minrl.analysis.compare.ranking import rank_variants_by_endpoint
 from minrl.analysis.compare.result_columns import (
     describe_compared_column,
@@ -14,12 +15,29 @@ from minrl.analysis.compare.result_columns import (
     name_evaluation_column,
 )
 from minrl.analysis.compare.result_table import ResultColumn
+from minrl.analysis.compare.run_usage import join_with_conjunction
+from minrl.analysis.compare.training_notes import EQUAL_TOKENS_ADVICE
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_untrained_variant
 from minrl.analysis.measures.named_evaluations import EvaluationColumn
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT, has_untrained
+
+BASE_MODEL = "Base model"
+PUBLISHED_SPELLINGS = {
+    "aime24": "AIME 2024",
+    "amc23": "AMC 2023",
+    "asdiv": "ASDiv",
+    "college_math": "CollegeMath",
+    "gsm8k": "GSM8K",
+    "math": "MATH",
+    "math500": "MATH-500",
+    "mawps": "MAWPS",
+    "minerva_math": "Minerva Math",
+    "olympiad_bench": "OlympiadBench",
+    "svamp": "SVAMP",
+}
 
 
 @dataclass(frozen=True)
@@ -28,6 +46,7 @@ class PublicationResults:
 
     metrics: those that the user has named. warnings: about the sources. seeds: those that the user has selected.
     accepts_differences: whether runs may differ in more than their variants.
+    details: tables also have the measures that are no benchmarks, such as pass@k and entropy.
     """
 
     comparisons: Comparisons
@@ -36,6 +55,7 @@ class PublicationResults:
     warnings: Sequence[str] = ()
     seeds: str | None = None
     accepts_differences: bool = False
+    details: bool = False
 
     @cached_property
     def terminal_columns(self) -> list[EndpointColumn]:
@@ -50,12 +70,15 @@ class PublicationResults:
     @cached_property
     def columns(self) -> list[EndpointColumn]:
         """All that is tested: `_list_planned_columns`, and the named evaluations."""
-        columns = {column.endpoint: column for column in (*self._list_planned_columns(), *self.evaluations.values())}
-        return list(columns.values())
+        planned = self._list_planned_columns()
+        if not (self.details or self.metrics) and any(column.is_headline for column in planned):
+            benchmarks = (*self.benchmark_ids, BENCHMARK_MEAN)
+            planned = [column for column in planned if column.is_headline or column.endpoint in benchmarks]
+        return list({column.endpoint: column for column in (*planned, *self.evaluations.values())}.values())
 
     @cached_property
     def described(self) -> list[ResultColumn]:
-        """The columns that tables show. The main result is the only mean over benchmarks, and has its side columns."""
+        """The columns that tables show. The main result is the only mean over benchmarks."""
         evaluations = {evaluation.endpoint: evaluation for evaluation in self.evaluations}
         described = []
         for column in self.columns:
@@ -64,7 +87,7 @@ class PublicationResults:
             shown = describe_compared_column(self.comparisons, column, "main" if column.is_headline else "other")
             evaluation = evaluations.get(column.endpoint)
             described.append(name_evaluation_column(shown, evaluation) if evaluation else shown)
-            if self.main and column is self.main[0] and not self.metrics:
+            if self.main and column is self.main[0] and self.details and not self.metrics:
                 differences = [result.difference for result in column.ranked]
                 described += describe_side_columns(self.comparisons, shown, column.definition, differences)
         return described
@@ -110,9 +133,27 @@ class PublicationResults:
         return list(dict.fromkeys(name for name in (self.untrained, self.against, *ranked) if name is not None))
 
     @cached_property
-    def benchmark_names(self) -> dict[str, str]:
-        """The name of each benchmark, by its endpoint."""
+    def benchmark_ids(self) -> dict[str, str]:
+        """The benchmarks of the planned evaluation, by their endpoints. Empty unless there are several."""
         return {key: name for name, key in self.comparisons.endpoints.benchmarks.items()}
+
+    def name_variant(self, variant: str) -> str:
+        """Its display name. The model before training has one by default."""
+        names = self.comparisons.runs.display_names
+        is_base = variant == UNTRAINED_VARIANT and (variant == self.untrained or variant not in self.variants)
+        return names.variants.get(variant, BASE_MODEL) if is_base else names.name_variant(variant)
+
+    def join_variants(self, variants: Iterable[object]) -> str:
+        """``A, B and C``, in the order of the table."""
+        wanted = set(variants)
+        return join_with_conjunction(self.name_variant(variant) for variant in self.variants if variant in wanted)
+
+    def name_benchmark(self, label: str) -> str:
+        """Its display name, or else its usual spelling. Other tools' files may have any names, which stay."""
+        runs = self.comparisons.runs
+        if (name := runs.display_names.name_benchmark(label)) != label or not runs.are_trials:
+            return name
+        return ", ".join(map(spell_benchmark, label.split("/")))
 
     @property
     def selection_notes(self) -> list[str]:
@@ -131,6 +172,21 @@ class PublicationResults:
         if axes:
             sentences.append(f"Results are means over {'; '.join(axes)}.")
         return sentences
+
+
+def list_notes_without_advice(difference: PairedDifference) -> Iterator[ComparisonNote]:
+    """The notes that are not about single runs. A paper has the reason for a missing test, but not its remedy."""
+    for note in exclude_note_kinds(difference.notes, *RUN_NOTE_KINDS):
+        if note.kind is NoteKind.not_tested and difference.failure:
+            yield ComparisonNote(note.kind, note.variants, difference.failure.reason, note.label)
+        else:
+            yield ComparisonNote(note.kind, note.variants, note.text.removesuffix(EQUAL_TOKENS_ADVICE), note.label)
+
+
+def spell_benchmark(name: str) -> str:
+    """``MATH-500`` for ``math500``, and ``Out of reach`` for ``out_of_reach``. A name with capitals stays."""
+    words = name.replace("_", " ")
+    return PUBLISHED_SPELLINGS.get(name) or (words.capitalize() if words.islower() else words)
 
 
 def format_as_sentence(text: str) -> str:

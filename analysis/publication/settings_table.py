@@ -1,24 +1,33 @@
-"""Tabulates the settings with which the compared trials have trained, from what each of them has recorded."""
+"""Tabulates the settings with which the compared trials have trained, from what each of them has recorded.
+
+`_DESCRIPTIONS` has what every paper needs. Any other setting gets a row if the variants differ in it.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from math import isclose, isfinite
 from pathlib import PurePath
-from typing import Any
+from typing import Any, NamedTuple
 
 import pandas as pd
 
 from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.measures.cumulative_cost import pivot_metric_by_step
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.frames import format_setting_value
+from minrl.analysis.runs.comparability import is_studied_setting
+from minrl.analysis.runs.contents import is_standard_setting, name_setting_column
+from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS, format_setting_value
 from minrl.config.choices import LossAggMode
+from minrl.config.differing_settings import select_differing_settings
 from minrl.core import keys
+from minrl.core.masking import mask_secrets
 from minrl.core.values import pluralize
 
 Settings = Mapping[str, Any]  # those of one run, without the ones that it has not set
-_HELD_OUT_DATA = "task.params.eval."
+_UNSET = "none"
+HELD_OUT_DATA = "task.params.eval."
 _AGGREGATIONS: dict[str, str] = {
     LossAggMode.token_mean: "averaged over all tokens",
     LossAggMode.seq_mean_token_mean: "divided by each response's length, and averaged over the responses",
@@ -26,63 +35,131 @@ _AGGREGATIONS: dict[str, str] = {
     LossAggMode.constant: "divided by the length limit, and averaged over the responses",
 }
 
+# The words for settings that get a row only if they differ. The others stand under their names.
+_TITLES = {
+    "algorithm.sign": "Trained advantages",
+    "algorithm.keep_all_correct": "Use of all-correct groups",
+    "algorithm.keep_all_wrong": "Use of all-wrong groups",
+    "algorithm.ratio": "Importance ratio",
+    "algorithm.entropy_coeff": "Entropy coefficient",
+    "algorithm.kl_reward_coef": "KL coefficient in the reward",
+}
 
-def list_recorded_settings(runs: Runs, table: pd.DataFrame) -> list[tuple[str, str]]:
-    """The name and the value of each setting that a paper needs. table: the runs of minrl's trainer, by run_id.
 
-    If variants differ in a setting, its value names them. A setting that no run has recorded is left out.
-    """
-    by_run = [{str(key): value for key, value in row.items() if not pd.isna(value)} for row in table.to_dict("records")]
+@dataclass(frozen=True)
+class SettingRow:
+    """One setting, with its value in words for each variant that has it."""
+
+    name: str
+    by_variant: Mapping[str, str]
+
+    @property
+    def differs(self) -> bool:
+        return len(set(self.by_variant.values())) > 1
+
+
+class _Description(NamedTuple):
+    """name: that of its row. keys: the settings that it puts into words, or their prefixes with a final dot."""
+
+    name: str
+    keys: Sequence[str]
+    describe: Callable[[Settings], str]
+
+    def covers(self, key: str) -> bool:
+        return any(key == own or (own.endswith(".") and key.startswith(own)) for own in self.keys)
+
+
+def list_standard_settings(runs: Runs, table: pd.DataFrame) -> list[SettingRow]:
+    """table: the runs of minrl's trainer, by run_id. A setting that no run has recorded is left out."""
     peaks = _read_largest_values(runs, keys.ACTOR_LR, table)
-    by_run = [{**settings, keys.ACTOR_LR: peak} for settings, peak in zip(by_run, peaks, strict=True)]
-    rows = [(name, _join_by_variant(by_run, describe)) for name, describe in _list_describers()]
+    by_run = [{**settings, keys.ACTOR_LR: peak} for settings, peak in zip(_read_settings(table), peaks, strict=True)]
+    rows = {description.name: _build_row(description, by_run) for description in _DESCRIPTIONS}
+    for key in _list_differing_keys(runs, table, by_run):
+        row = _build_row(_read(_TITLES.get(key, key), key), by_run)
+        stated = (rows[description.name] for description in _DESCRIPTIONS if description.covers(key))
+        if not any(_tells_apart(other, row) for other in stated):
+            rows[key] = row
+    return [row for row in rows.values() if set(row.by_variant.values()) - {_UNSET}]
+
+
+def list_program_settings(table: pd.DataFrame) -> list[SettingRow]:
+    """All values that the sweep file gives a custom trainer. table: its runs."""
+    by_run = _read_settings(table)
+    columns = sorted({key for settings in by_run for key in settings if name_setting_column(key) != key})
+    return [_build_row(_read(name_setting_column(column), column), by_run) for column in columns]
+
+
+def describe_generated_tokens(runs: Runs, table: pd.DataFrame) -> str:
+    """The range over the finished runs of `table`; "" unless all have logged it."""
     tokens = _read_largest_values(runs, keys.PERF_GENERATED_TOKENS, table[table["state"] == "done"])
-    if len(tokens) and tokens.notna().all():
-        ends = dict.fromkeys(f"{value:,.0f}" for value in (tokens.min(), tokens.max()))
-        rows.append(("Tokens generated in a run's training", " to ".join(ends)))
-    return [(name, text) for name, text in rows if text]
+    if tokens.empty or tokens.isna().any():
+        return ""
+    return " to ".join(dict.fromkeys(f"{value:,.0f}" for value in (tokens.min(), tokens.max())))
+
+
+def _read_settings(table: pd.DataFrame) -> list[dict[str, Any]]:
+    by_run = [{str(key): value for key, value in row.items() if not pd.isna(value)} for row in table.to_dict("records")]
+    return [mask_secrets(settings) | {"variant": settings["variant"]} for settings in by_run]
 
 
 def _read_largest_values(runs: Runs, key: str, table: pd.DataFrame) -> pd.Series[float]:
     return pivot_metric_by_step(runs, key).max().reindex(table.index).astype(float)
 
 
-def _join_by_variant(by_run: list[dict[str, Any]], describe: Callable[[Settings], str]) -> str:
-    """``4``, or ``4 for grpo and raft; 4 or 8 for dapo``."""
+def _list_differing_keys(runs: Runs, table: pd.DataFrame, by_run: Sequence[Settings]) -> Iterator[str]:
+    """Seeds and the settings of a machine do not count."""
+    recorded = (keys.PARAM_BASE_WEIGHTS, keys.PARAM_CONTENTS, *NON_CONFIG_COLUMNS)
+    columns = [key for key in map(str, table) if key not in recorded and is_standard_setting(key)]
+    by_variant: dict[str, dict[str, str]] = {}
+    for key in columns:
+        for variant, text in _build_row(_read(key, key), by_run).by_variant.items():
+            by_variant.setdefault(variant, {})[key] = text
+    differing = next(iter(select_differing_settings(by_variant).values()), {})
+    return (key for key in differing if is_studied_setting(runs, key))
+
+
+def _build_row(description: _Description, by_run: Sequence[Settings]) -> SettingRow:
+    """A variant with runs at several values gets ``4 or 8``."""
     texts: dict[str, dict[str, None]] = {}
     for settings in by_run:
-        texts.setdefault(str(settings["variant"]), {})[describe(settings)] = None
-    variants_by_text: dict[str, list[str]] = {}
-    for variant, values in texts.items():
-        variants_by_text.setdefault(join_with_conjunction(filter(None, values), "or"), []).append(variant)
-    if len(variants_by_text) == 1:
-        return next(iter(variants_by_text))
-    return "; ".join(f"{text} for {join_with_conjunction(names)}" for text, names in variants_by_text.items() if text)
+        texts.setdefault(str(settings["variant"]), {})[description.describe(settings) or _UNSET] = None
+    return SettingRow(description.name, {variant: join_with_conjunction(own, "or") for variant, own in texts.items()})
 
 
-def _list_describers() -> Iterator[tuple[str, Callable[[Settings], str]]]:
-    def read(*names: str) -> Callable[[Settings], str]:
-        """The first of these settings that a run has."""
-        return lambda settings: next((format_setting_value(settings[name]) for name in names if name in settings), "")
+def _tells_apart(row: SettingRow, other: SettingRow) -> bool:
+    """Whether `row` has different values for all variants that differ in `other`."""
+    pairs = {(text, other.by_variant[variant]) for variant, text in row.by_variant.items()}
+    return len(pairs) == len(set(row.by_variant.values()))
 
-    yield "Model", read("model")
-    yield "LoRA", _describe_lora
-    yield "Task", read("task")
-    yield "Training data", lambda settings: _name_file(settings.get("task.params.train", ""))
-    yield "Held-out data", _describe_held_out_data
-    yield "Reward function", read("task.reward")
-    yield "Planned training steps", read("trainer.steps")
-    yield "Prompts per step", read("rollout.prompts_per_step")
-    yield "Responses per prompt", read("rollout.n")
-    yield "Dynamic sampling", lambda settings: "yes" if settings.get("algorithm.rejected") == "resample" else ""
-    yield "Token limit of a response", read("rollout.max_response_length")
-    yield "Temperature in training", read("rollout.temperature")
-    yield "Temperature in evaluation", read("evaluation.temperature", "rollout.temperature")
-    yield "Updates per step", read("trainer.updates_per_step")
-    yield "Optimizer", read("optim.optimizer")
-    yield "Learning rate", _describe_learning_rate
-    yield "Learning rate schedule", _describe_schedule
-    yield "Loss", _describe_loss
+
+def _read(name: str, *settings: str) -> _Description:
+    """The row with the first of these settings that a run has."""
+    return _Description(name, settings, lambda run: next((_format(run[key]) for key in settings if key in run), ""))
+
+
+def _read_choice(name: str, key: str) -> _Description:
+    """``group mean`` for ``group_mean``."""
+    return _Description(name, (key,), lambda run: str(run.get(key, "")).replace("_", " "))
+
+
+def _format(value: object) -> str:
+    """A value in words. It has no absolute path, which would name the author's machine."""
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    text = value if isinstance(value, str) else format_setting_value(value)
+    return PurePath(text).name if PurePath(text).is_absolute() else text
+
+
+def _describe_function(name: str, key: str) -> _Description:
+    """The row with a custom function and its parameters: ``up.py:loss with beta = 0.5``."""
+    prefix = f"{key}_params."
+
+    def describe(settings: Settings) -> str:
+        given = [f"{own.removeprefix(prefix)} = {_format(settings[own])}" for own in settings if own.startswith(prefix)]
+        parts = (_format(settings.get(key, "")), join_with_conjunction(given))
+        return " with ".join(filter(None, parts))
+
+    return _Description(name, (key, prefix), describe)
 
 
 def _describe_lora(settings: Settings) -> str:
@@ -93,13 +170,8 @@ def _describe_lora(settings: Settings) -> str:
 
 
 def _describe_held_out_data(settings: Settings) -> str:
-    files = {key.removeprefix(_HELD_OUT_DATA): file for key, file in settings.items() if key.startswith(_HELD_OUT_DATA)}
-    return ", ".join(f"{name} ({_name_file(file)})" for name, file in files.items())
-
-
-def _name_file(path: object) -> str:
-    """An absolute path would name the author's machine."""
-    return PurePath(str(path)).name if PurePath(str(path)).is_absolute() else str(path)
+    files = {key.removeprefix(HELD_OUT_DATA): file for key, file in settings.items() if key.startswith(HELD_OUT_DATA)}
+    return ", ".join(f"{name} ({_format(file)})" for name, file in files.items())
 
 
 def _describe_learning_rate(settings: Settings) -> str:
@@ -120,8 +192,50 @@ def _describe_schedule(settings: Settings) -> str:
     return f"{schedule}, after a warm-up of {pluralize(warmup, 'update')}" if schedule and warmup else schedule
 
 
-def _describe_loss(settings: Settings) -> str:
-    """Custom code can aggregate the loss in its own way, so it is named instead."""
+def _describe_dynamic_sampling(settings: Settings) -> str:
+    return "yes" if settings.get("algorithm.rejected") == "resample" else ""
+
+
+def _describe_clip_range(settings: Settings) -> str:
+    """A custom loss replaces the clipped ratio, and may or may not read its bounds."""
+    low, high = settings.get("algorithm.clip_ratio_low"), settings.get("algorithm.clip_ratio_high")
+    if low is None and high is None:
+        return ""
+    text = f"{0 if low is None else 1 - low:.6g} to {'infinity' if high is None else format(1 + high, '.6g')}"
+    return f"{text}, if the custom loss uses it" if "algorithm.loss" in settings else text
+
+
+def _describe_aggregation(settings: Settings) -> str:
+    """A step function can aggregate the loss in its own way."""
     if "algorithm.step" in settings:
-        return f"that of the step function {_name_file(settings['algorithm.step'])}"
+        return "that of the step function"
     return _AGGREGATIONS.get(settings.get("algorithm.loss_agg_mode", ""), "")
+
+
+_DESCRIPTIONS = (
+    _read("Model", "model", "model.path"),
+    _Description("LoRA", ("model.lora_rank", "model.lora_alpha"), _describe_lora),
+    _read("Task", "task", "task.name"),
+    _read("Training data", "task.params.train"),
+    _Description("Held-out data", (HELD_OUT_DATA,), _describe_held_out_data),
+    _describe_function("Reward function", "task.reward"),
+    _read("Planned training steps", "trainer.steps"),
+    _read("Prompts per step", "rollout.prompts_per_step"),
+    _read("Responses per prompt", "rollout.n"),
+    _read("Token limit of a response", "rollout.max_response_length"),
+    _read("Temperature in training", "rollout.temperature"),
+    _read("Temperature in evaluation", "evaluation.temperature", "rollout.temperature"),
+    _read("Updates per step", "trainer.updates_per_step"),
+    _read("Optimizer", "optim.optimizer"),
+    _Description("Learning rate", ("optim.lr", "optim.lr_scale"), _describe_learning_rate),
+    _Description("Learning rate schedule", ("optim.schedule", "optim.warmup_updates"), _describe_schedule),
+    _describe_function("Custom step function", "algorithm.step"),
+    _describe_function("Custom advantage function", "algorithm.advantage"),
+    _describe_function("Custom loss function", "algorithm.loss"),
+    _Description("Dynamic sampling", ("algorithm.rejected",), _describe_dynamic_sampling),
+    _read_choice("Advantage baseline", "algorithm.baseline"),
+    _read_choice("Advantage normalization", "algorithm.normalize"),
+    _Description("Clip range", ("algorithm.clip_ratio_low", "algorithm.clip_ratio_high"), _describe_clip_range),
+    _read("KL coefficient", "algorithm.kl_loss_coef"),
+    _Description("Loss", ("algorithm.loss_agg_mode",), _describe_aggregation),
+)

@@ -1,6 +1,7 @@
 """Summarises a comparison in Markdown, for a pull request. Names and units are those of the terminal."""
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
 from minrl.analysis.compare.advice import format_next_step_lines
 from minrl.analysis.compare.baseline_table import RUN_ISSUES_HEADING, list_table_notes, summarize_row_issues
@@ -22,18 +23,20 @@ MAX_VISIBLE_NOTES = 5  # further ones are folded
 
 def render_comparison_summary(results: PublicationResults) -> str:
     """The finding, the table, what readers must know about the runs, and the next step."""
-    comparisons = results.comparisons
+    results = replace(results, details=True)
+    comparisons, name_variant = results.comparisons, results.comparisons.runs.display_names.name_variant
     columns = results.columns
     columns = [*results.main, *(column for column in columns if not column.is_headline)]
     described = sorted(results.described, key=lambda column: column.role not in ("main", "side"))
-    head = [f"minus {results.against}{comparisons.budget.at_equal}"]
+    head = [f"minus {name_variant(results.against)}{comparisons.budget.at_equal}"]
     head += [f"{column.heading}, {column.unit}" if column.unit else column.heading for column in described]
     variants = dict.fromkeys([results.against, *results.variants])
     rows = [[name, *(column.cells[name].text or column.cells[name].mean for column in described)] for name in variants]
     if marks := summarize_row_issues(columns):
         head.append(RUN_ISSUES_HEADING)
         rows = [[*row, marks.get(row[0], "")] for row in rows]
-    rows = [row for row in rows if any(row[1:])]  # at another budget than steps, the baseline has no level
+    # At another budget than steps, the baseline has no level.
+    rows = [[name_variant(variant), *cells] for variant, *cells in rows if any(cells)]
     main_columns = results.main or columns[:1]
     main = [ranked for column in main_columns for ranked in column.ranked]
     notes = [
@@ -48,7 +51,7 @@ def render_comparison_summary(results: PublicationResults) -> str:
     if any(difference.is_tested for difference in results.differences):
         legend += f", {PLUS_MINUS} half of the 95% interval. *: significant at 5%{describe_holm_correction(results)}"
     return render_summary_markdown(
-        f"{comparisons.runs.sweep}: compared with {results.against}",
+        f"{comparisons.runs.sweep}: compared with {name_variant(results.against)}",
         build_brief(comparisons, results.terminal_columns, are_named=bool(results.metrics)).answer,
         render_summary_table(head, rows, f"l{'r' * len(described)}l"),
         notes,

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.analysis.claims.claims_file import CLAIMS_FILE, find_claims_file
+from minrl.analysis.figures.appearance import use_display_names
 from minrl.analysis.figures.caption import build_caption, describe_best_values
 from minrl.analysis.figures.findings import describe_too_few_runs
 from minrl.analysis.figures.style import assign_series_styles
@@ -53,8 +54,11 @@ def overview(session: DashboardSession) -> dict[str, Any]:
     # The spikes of these metrics must stay visible.
     with_spikes = {panel["metric"] for section in health_sections for panel in section["panels"]}
     noisy = {panel["metric"] for section in panels for panel in section if not panel["markers"]} - with_spikes
+    with use_display_names(runs.display_names):
+        styles = assign_series_styles(runs.points)
     return {
         "title": session.title,
+        "names": {variant: runs.display_names.name_variant(variant) for variant in runs.variants},
         "of": describe_run_setup(runs),
         "caption": build_caption(runs, band=False, unfinished=False),
         "version": None if session.sent else snapshot.version,
@@ -73,7 +77,7 @@ def overview(session: DashboardSession) -> dict[str, Any]:
                 "runs": int(counts[cell]),
                 "is_compared": cell in compared_cells,
             }
-            for cell, style in assign_series_styles(runs.points).items()
+            for cell, style in styles.items()
             if cell in counts
         ],
         "best": describe_best_values(snapshot.best_runs),

@@ -25,7 +25,7 @@ def settings(session: DashboardSession) -> dict[str, Any]:
     provenance = runs.runs[["git_commit", "git_dirty", "hardware"]].fillna("not recorded")
     provenance_counts = provenance.value_counts(sort=False).reset_index().to_dict("records")
     return {
-        "variants": list(map(str, table.columns)),
+        "variants": runs.display_names.name_variants(map(str, table.columns)),
         "rows": [{"key": str(key), "values": list(map(str, row))} for key, row in table[differ].iterrows()],
         "shared": [{"key": str(key), "value": str(row.iloc[0])} for key, row in table[~differ].iterrows()],
         "code": [

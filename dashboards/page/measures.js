@@ -13,6 +13,6 @@ export function measures({ rows, against, legend: untested }, columns) {
   const cells = (row) => columns.flatMap((column) => [column.cells[row.variant].mean, ...(withEffects(column) ? [h("span", { class: "effect" }, column.cells[row.variant].text)] : [])]);
   const name = (row) => h("span", {}, breakable(row.name), row.length ? h("small", { title: row.length }, " (other length)") : "");
   const body = [...Map.groupBy(rows, (row) => row.length).values()].flat().map((row) => [name(row), ...cells(row)]);
-  const legend = columns.some(withEffects) ? `Each mean is followed by its difference from ${against}.` : "";
+  const legend = columns.some(withEffects) ? `Each mean is followed by its difference from ${rows.find((row) => row.variant === against)?.name ?? against}.` : "";
   return [table(["variant", ...head], body, head.map((_, at) => at + 1)), h("p", { class: "key faint" }, legend, columns.some((column) => column.role === "side") ? ` ${untested}` : "")];
 }

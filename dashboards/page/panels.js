@@ -147,6 +147,6 @@ async function drawPanel(place, panel, points, overview, { x, window, runs, log,
   const traces = [...curveTraces(single, points, { along, percent: panel.percent }), ...curveTraces(means, points, { ...panel, along, paired, alone: overview.single })];
   const reason = paired ? "No shown variant has a value at the same step as the baseline." : "No shown variant has logged this.";
   layout.annotations = traces.length ? [] : [{ text: reason, xref: "paper", yref: "paper", x: 0.5, y: 0.5, showarrow: false, bgcolor: colour("paper") }];
-  await draw(place.chart, traces, layout, paired ? `${panel.title} minus that of ${against}` : `${panel.title} of ${points.size} variants`);
+  await draw(place.chart, traces, layout, paired ? `${panel.title} minus that of ${overview.names[against] ?? against}` : `${panel.title} of ${points.size} variants`);
   if (place.chart.isConnected) place.shown = shown; // otherwise a search has removed it, perhaps before it was drawn
 }

@@ -197,7 +197,7 @@ def _build_and_save_table(request: CompareRequest, study: Study, at: Mapping[str
         budget=request.budget,
         unpaired=request.unpaired,
     )
-    publication = table.publication() if request.files else None
+    publication = table.publication(request.details) if request.files else None
     if request.draws_figure:
         check_no_contrast(table.of, table.against)
     if not request.against and len(variants := table.comparisons.variants) < 2:

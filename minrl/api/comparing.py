@@ -197,6 +197,7 @@ def publication(
     accept_differences: bool = False,
     budget: str = "step",
     unpaired: bool = False,
+    details: bool = False,
     require: str | Sequence[str] = (),
     expect_runs: int | None = None,
 ) -> Publication:
@@ -207,11 +208,12 @@ def publication(
     Args:
         against: The baseline. Defaults to grpo, or else the first variant of the sweep file.
         of: The only variant to compare. Defaults to all.
-        metrics: The table's columns, with the main one first. Defaults to the benchmarks, or else the endpoints.
+        metrics: The table's columns, with the main one first. Defaults to the benchmarks.
         at: Selects runs by the values of axes, such as ``{"rollout.n": 4}``.
         accept_differences: Allows runs that differ in their evaluation, or in settings that the sweep does not vary.
         budget: What compared runs must have spent equally, as in `Study.compare`.
         unpaired: Whether to use Welch's test instead of pairing the runs.
+        details: Adds greedy accuracy, pass@k and the measures of training to the table.
         require: Requirements, as in `Study.require`. The result then has a ``gate``, and only a summary.
         expect_runs: As in `Study.require`.
 
@@ -239,7 +241,7 @@ def publication(
         accept_differences=accept_differences,
         budget=budget,
         unpaired=unpaired,
-    ).publication()
+    ).publication(details)
 
 
 def save_baseline(

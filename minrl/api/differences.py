@@ -99,7 +99,7 @@ class DifferenceTable:
         """The data that ``minrl compare --json`` prints. docs/reference/gate.md describes its fields."""
         return build_table_record(self.comparisons, self.columns, self.warnings)
 
-    def publication(self) -> Publication:
+    def publication(self, details: bool = False) -> Publication:
         """Returns `Study.publication` for this table. Raises `ConfigError` for a draft or a contrast."""
         from minrl.analysis.publication.results import PublicationResults
         from minrl.api.publication import Publication  # only here, so that commands start faster
@@ -111,7 +111,7 @@ class DifferenceTable:
         warnings, seeds = self._study.warnings, self._study._seeds
         return Publication(
             PublicationResults(
-                self.comparisons, str(self.against), self.metrics, warnings, seeds, self._accepts_differences
+                self.comparisons, str(self.against), self.metrics, warnings, seeds, self._accepts_differences, details
             )
         )
 

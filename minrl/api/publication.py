@@ -35,7 +35,7 @@ class Publication:
         return self._source if isinstance(self._source, Gate) else None
 
     def table(self, format: str = "tex", label: str = "results") -> str:
-        """Variants by benchmarks or endpoints, with a caption. format: tex, with the label ``tab:LABEL``, or md."""
+        """Models by benchmarks, with a caption. format: tex, with the label ``tab:LABEL``, or md."""
         table = build_paper_table(self._require_results("table", format))
         return render_latex_table(table, label) if format == "tex" else render_markdown_table(table)
 

@@ -14,8 +14,7 @@ def parse_display_names(content: Mapping[str, Any]) -> DisplayNames:
     given = content.get("display_names") or {}
     variants = list(map(str, content["variants"]))
     names = DisplayNames(_parse_names(given, "variants"), _parse_names(given, "benchmarks"))
-    check_named_ids("variants", names.variants, [*variants, UNTRAINED_VARIANT])
-    _check_distinct("variants", names.variants, variants)
+    check_names("variants", names.variants, [*variants, UNTRAINED_VARIANT])
     _check_distinct("benchmarks", names.benchmarks, ())
     return names
 
@@ -28,7 +27,7 @@ def _parse_names(given: Mapping[str, Any], section: str) -> dict[str, str]:
     return names
 
 
-def check_named_ids(section: str, names: Mapping[str, str], known: Collection[str]) -> None:
+def check_names(section: str, names: Mapping[str, str], known: Collection[str]) -> None:
     """Raises `ConfigError` if an id is not `known`, or gets the name of another."""
     for label in names:
         if label not in known:
@@ -36,6 +35,7 @@ def check_named_ids(section: str, names: Mapping[str, str], known: Collection[st
                 f"display_names.{section}: unknown {section.removesuffix('s')} {label!r}"
                 f"{did_you_mean(label, list(known))}; the sweep has {', '.join(dict.fromkeys(known))}"
             )
+    _check_distinct(section, names, known)
 
 
 def _check_distinct(section: str, names: Mapping[str, str], labels: Collection[str]) -> None:

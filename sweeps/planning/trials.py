@@ -13,8 +13,9 @@ from typing import Any
 
 from minrl.config import TrialConfig, needs_base_training
 from minrl.config.compose import flatten_config
+from minrl.config.differing_settings import select_differing_settings
 from minrl.config.run_names import RunDescription, format_run_descriptions
-from minrl.config.schema import TRUNKS_KEY, find_trunk_references
+from minrl.config.schema import find_trunk_references
 from minrl.config.trunks import NO_FORKS, ForkPlan
 from minrl.core.code_copy import CodeCopy
 from minrl.core.errors import ConfigError
@@ -248,9 +249,7 @@ def find_differing_settings(trials: Sequence[PlannedTrial]) -> dict[str, dict[st
         for trial in trials
         if trial.identity.seed == first_seed
     }
-    names = sorted({key for row in rows.values() for key in row} - {TRUNKS_KEY})
-    differing = [key for key in names if len({repr(row.get(key)) for row in rows.values()}) > 1]
-    return {label: {key: row.get(key, "null") for key in differing} for label, row in rows.items()}
+    return select_differing_settings(rows)
 
 
 def describe_setup(trials: Sequence[PlannedTrial]) -> str:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from minrl.core import keys
 from minrl.core.text_table import Cell, StyledText, TextTable
 from minrl.records.directory import TrialIdentity
+from minrl.records.display_names import read_display_names
 from minrl.records.plan import EMPTY_PLAN, Plan
 from minrl.records.tracking.annotations import compute_checksum, escape_markup, format_code_block
 from minrl.records.tracking.parent import SweepRunSummary
@@ -27,6 +28,7 @@ from minrl.sweeps.progress.variant_scores import choose_sweep_measure
 
 if TYPE_CHECKING:
     from minrl.analysis.compare.brief import Brief
+    from minrl.analysis.compare.result_table import ResultColumn
     from minrl.analysis.runs import Runs
 
 NO_RESULT_TEXT = "No result yet: the newest submission has trials to train. The result appears when the sweep ends."
@@ -63,7 +65,7 @@ def _summarize(rows: Sequence[TrialRow], plan: Plan, result: Brief | None, means
     parts = [
         *(_lay_out_differences(result) if result is not None else ()),
         _format_list(list(map(escape_markup, caveats))),
-        *(("Means:", _format_table(build_means_table(rows, means))) if means.columns else ()),
+        *(("Means:", _format_table(build_means_table(rows, means, read_display_names(plan)))) if means.columns else ()),
         escape_markup(plan.get("of", "")),
         f"Trials: {format_state_counts(rows)}.",
         _format_list([_describe_failure(row) for row in rows if row.state is TrialState.failed]),
@@ -95,12 +97,20 @@ def _list_means(rows: Sequence[TrialRow], means: Brief) -> dict[str, float]:
     """The metrics of the sweep's run: the result, named evaluations, entropy and KL, by grid cell."""
     names = {column.endpoint: choose_sweep_measure(rows).name for column in means.columns[:1]}
     return {
-        f"{names.get(column.endpoint, column.heading)}/{_name_metric_of_cell(label)}": cell.value
+        f"{names.get(column.endpoint) or _identify_column(column)}/{_name_metric_of_cell(label)}": cell.value
         * (100 if column.mean_unit == "%" else 1)
         for column in (*means.columns[:1], *means.select_columns("evaluation", "training"))
         for label, cell in column.cells.items()
         if cell.value is not None
     }
+
+
+def _identify_column(column: ResultColumn) -> str:
+    """The heading, but for a named evaluation its id. A metric's name must stay when a display name changes."""
+    evaluation, key = keys.split_evaluation_key(column.endpoint)
+    if evaluation is None:
+        return column.heading
+    return f"{evaluation}/{key.split('/')[1]}".removesuffix(f"/{keys.VAL_ALL}")
 
 
 def _name_metric_of_cell(label: str) -> str:

@@ -18,6 +18,8 @@ from minrl.core.errors import ConfigError, MachineError
 from minrl.core.guessed_verdicts import MEAN_SCORE_NOTE
 from minrl.core.text_table import TextTable
 from minrl.core.values import join_truncated
+from minrl.records.display_names import DisplayNames, read_display_names
+from minrl.records.plan import read_intact_plan
 from minrl.sweeps.planning.ledger import TrialRow
 from minrl.sweeps.progress.matrix import format_two_line_heading
 from minrl.sweeps.progress.table import describe_trials_not_done
@@ -78,7 +80,7 @@ def describe_grid_cells(rows: Sequence[TrialRow], result: Brief | None, archived
     return describe_means(Comparisons([relabel_runs(runs, labels, ())], checks=False))
 
 
-def build_means_table(rows: Sequence[TrialRow], result: Brief) -> TextTable:
+def build_means_table(rows: Sequence[TrialRow], result: Brief, names: DisplayNames) -> TextTable:
     """One row per grid cell: the result before and after training, the columns next to it, entropy and KL.
 
     The base model gets a row for the columns next to the result. result: from `describe_grid_cells`.
@@ -90,7 +92,8 @@ def build_means_table(rows: Sequence[TrialRow], result: Brief) -> TextTable:
     for row in rows:
         seeds[row.label] += row.has_result
     marks = {label: ", ".join(filter(None, (not_done.get(label), issues.get(label)))) for label in seeds}
-    headings = ["variant", "seeds", *(["before training"] if columns else []), *(column.heading for column in columns)]
+    headings = ["variant", "seeds", *(["before training"] if columns else [])]
+    headings += [names.name_benchmark(own.heading) if own.role == "evaluation" else own.heading for own in columns]
     lines = []
     for label, count in seeds.items():
         cells = [column.cells[label] for column in columns if label in column.cells]
@@ -100,11 +103,12 @@ def build_means_table(rows: Sequence[TrialRow], result: Brief) -> TextTable:
     if any(marks.values()):
         headings.append("runs")
         lines = [[*line, marks[line[0]]] for line in lines]
-    base_rows = _list_base_rows([column for column in columns if column.role != "training"])
+    lines = [[names.name_variant(label), *texts] for label, *texts in lines]
+    base_rows = _list_base_rows([column for column in columns if column.role != "training"], names)
     return TextTable(headings, [*lines, *base_rows], align)
 
 
-def _list_base_rows(columns: Sequence[ResultColumn]) -> list[list[str]]:
+def _list_base_rows(columns: Sequence[ResultColumn], names: DisplayNames) -> list[list[str]]:
     """Variants whose base models have equal values share a row."""
     from minrl.analysis.compare.result_lines import BASE_MODEL
 
@@ -113,9 +117,9 @@ def _list_base_rows(columns: Sequence[ResultColumn]) -> list[list[str]]:
     for label in measured:
         values = tuple(column.cells[label].before for column in columns)
         if any(values[1:]):
-            labels_by_base.setdefault(values, []).append(label)
+            labels_by_base.setdefault(values, []).append(names.name_variant(label))
     return [
-        [BASE_MODEL if labels == measured else f"base of {join_truncated(labels, 1, '; ')}", "", "", *values]
+        [BASE_MODEL if len(labels) == len(measured) else f"base of {join_truncated(labels, 1, '; ')}", "", "", *values]
         for values, labels in labels_by_base.items()
     ]
 
@@ -124,7 +128,8 @@ def build_sweep_summary_table(rows: Sequence[TrialRow], result: Brief | None) ->
     """`build_means_table` for the terminal, with notes on the evaluations that the means come from."""
     caveats = result.caveats if result is not None and result.against is None else ()  # else the finding has them
     result = describe_grid_cells(rows, result)
-    table = build_means_table(rows, result)
+    plan = read_intact_plan(rows[0].path.parent) if rows else None
+    table = build_means_table(rows, result, read_display_names(plan))
     main = result.columns[:1]
     notes = [note for column in main for note in column.notes if note == NO_BASE_EVALUATION]
     if not choose_sweep_measure(rows).is_share:

@@ -12,6 +12,8 @@ from minrl.core.host import available_cores
 from minrl.core.machine_check import MachineFinding, is_quota_used_up, raise_if_fatal
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_unprintable
+from minrl.records.display_names import HELD_OUT
+from minrl.sweeps.file.display_names import check_names
 from minrl.sweeps.planning.code import use_kept_code
 from minrl.sweeps.planning.equal_tokens import describe_sparse_evaluations
 from minrl.sweeps.planning.estimate.duration import compute_local_concurrency
@@ -29,6 +31,7 @@ from minrl.sweeps.running.planned_sweep import PlannedSweep
 from minrl.sweeps.storage.presence import list_live_workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.trainer.custom_code.task_loading import data_path_parameters
+from minrl.trainer.evaluation.named import apply_evaluation_settings
 from minrl.trainer.trial.forecast.memory_fit import AvailableGpus
 from minrl.trainer.trial.machine_needs import (
     PromptMeasure,
@@ -163,5 +166,29 @@ def check_sweep_data(sweep: PlannedSweep, console: Console) -> None:
             if data_key in to_run:
                 raise ConfigError(f"{sweep.spec.source}: variant {trial.identity.variant}: {error}") from error
             notes.append(str(error))
+    _check_benchmark_names(sweep)
     for note in dict.fromkeys(notes):
         print_warning(escape_unprintable(note), console)
+
+
+def _check_benchmark_names(sweep: PlannedSweep) -> None:
+    """Raises `ConfigError` for a display name of an unknown benchmark. It reads the data only if that is needed."""
+    spec = sweep.spec
+    names, known = spec.display_names.benchmarks, [HELD_OUT, *spec.evaluations]
+    for trial in {repr(trial.config.task): trial for trial in sweep.trials}.values():
+        for evaluation, settings in {"": (), **spec.evaluations}.items():
+            if names.keys() <= set(known):
+                break
+            try:
+                with use_kept_code(trial):
+                    config = apply_evaluation_settings(trial.config, settings) if settings else trial.config
+                    sets = trial.trainer.list_benchmarks(config)
+            except MissingError:  # `expand_sweep` reports it
+                return
+            if sets is None:
+                return
+            known += [*sets, *(f"{evaluation}/{name}" for name in sets if evaluation and len(sets) > 1)]
+    try:
+        check_names("benchmarks", names, known)
+    except ConfigError as error:
+        raise ConfigError(f"{spec.source}: {error}") from error

@@ -130,6 +130,10 @@ class Trainer(ABC):
         """Notes on a trial's data. Raises `ConfigError` if it cannot use them."""
         return ()
 
+    def list_benchmarks(self, config: TrialConfig) -> Collection[str] | None:
+        """The ids of a trial's held-out sets; None if only its results will show them."""
+        return None
+
     def check_metric(self, name: str, evaluations: Collection[str]) -> None:
         """Raises `ConfigError` if a search could not rank trials by this metric, as far as that is known beforehand."""
         return

@@ -229,7 +229,7 @@ def _describe_side(side: Sequence[str]) -> str:
 def _describe_difference(difference: PairedDifference) -> str:
     if not difference.n:
         return f"not tested ({difference.untested})"
-    of, against = map(_describe_side, difference.sides)
+    of, against = (_describe_side(difference.display_names.name_variants(side)) for side in difference.sides)
     half_width = difference.half_width if difference.is_tested else 0.0
     size = format_in_unit(difference.effect, difference.unit, "+", half_width)
     if difference.is_tested:

@@ -12,6 +12,7 @@ export const title = "Differences";
 export const question = "Is a variant better than the baseline, and since when?";
 
 const variantsOf = (overview) => [...new Set(overview.points.map((point) => point.variant))];
+const nameOf = (overview, variant) => overview.names[variant] ?? variant;
 
 export function show(place) {
   const charts = h("div", {});
@@ -38,15 +39,15 @@ function differences(place) {
     against = chosen("against", variants, told.against);
     const compared = told.points.filter((point) => point.is_compared);
     const baseline = compared.filter((point) => point.variant === against); // several if the sweep has axes
-    const run = baseline.length > 1 ? `${against} run with the same axis values,` : `${baseline[0]?.name ?? against} run of the same`;
+    const run = baseline.length > 1 ? `${nameOf(told, against)} run with the same axis values,` : `${baseline[0]?.name ?? nameOf(told, against)} run of the same`;
     const { metric } = told.compared[0];
     const references = variants.filter((each) => [told.smoothing[metric], ""].some((window) => offers("differences", { metric, against: each, window })));
-    const pick = choice("minus", references.map((each) => [each, each]), against, (value) => set({ against: value }));
+    const pick = choice("minus", references.map((each) => [each, nameOf(told, each)]), against, (value) => set({ against: value }));
     refill(controls, await legend((point) => point.is_compared), pick);
     const provisional = told.running ? " Provisional: runs are in progress." : "";
     const best = told.best ? `${told.best}. The curves include the luck in this choice. ` : "";
     const curves = compared.filter((point) => point.variant !== against && points.has(point.id)).length;
-    said.textContent = best + (told.single ? `Each variant minus ${against}.` : `Each run minus the ${run} seed and base model, or minus the mean if there are too few pairs. ${reading(told, curves)}${provisional}`);
+    said.textContent = best + (told.single ? `Each variant minus ${nameOf(told, against)}.` : `Each run minus the ${run} seed and base model, or minus the mean if there are too few pairs. ${reading(told, curves)}${provisional}`);
     await draw([{ panels: told.compared, large: true }]);
   };
 }
@@ -64,15 +65,15 @@ async function beside(place) {
   const others = variantsOf(told).filter((variant) => variant !== against);
   if (!others.length) return refill(place);
   const of = chosen("of", others, others[0]);
-  const pick = choice("In numbers:", others.map((each) => [each, each]), of, (value) => set({ of: value }));
+  const pick = choice("In numbers:", others.map((each) => [each, nameOf(told, each)]), of, (value) => set({ of: value }));
   const asked = { of, against: against === told.against ? undefined : against };
   const budgets = told.x.filter(({ id }) => id === "step" || offers("contrast", { ...asked, budget: id }));
   const budget = chosen("budget", budgets.map(({ id }) => id));
   const equal = choice("at equal", budgets.map(({ id, label }) => [id, id === "step" ? "steps" : label]), budget ?? "step", (value) => set({ budget: value === "step" ? "" : value }));
-  const rest = [` minus ${against} `, budgets.length > 1 ? equal : ""];
+  const rest = [` minus ${nameOf(told, against)} `, budgets.length > 1 ? equal : ""];
   try {
     const found = await get("contrast", { ...asked, budget });
-    refill(place, h("p", {}, pick, ...rest), h("p", {}, h("b", {}, prose(found.sentence))), endpoints(found), ...found.notes.map((each) => h("p", { class: "faint" }, each)), settings(found));
+    refill(place, h("p", {}, pick, ...rest), h("p", {}, h("b", {}, prose(found.sentence))), endpoints(found), ...found.notes.map((each) => h("p", { class: "faint" }, each)), settings(found, told));
   } catch (error) {
     refill(place, h("p", {}, pick, ...rest), notShown(error));
   }
@@ -90,8 +91,8 @@ function endpoints({ rows }) {
   return table(head, cells, tested ? [1, 2, 3] : [1]);
 }
 
-function settings({ settings: found, of, against }) {
+function settings({ settings: found, of, against }, overview) {
   if (!found.length) return "";
   const rows = found.map((each) => [h("code", {}, each.key), each.first, each.second]);
-  return h("details", {}, h("summary", {}, `${found.length} setting${found.length > 1 ? "s" : ""} in which they differ`), table(["setting", breakable(of), breakable(against)], rows));
+  return h("details", {}, h("summary", {}, `${found.length} setting${found.length > 1 ? "s" : ""} in which they differ`), table(["setting", ...[of, against].map((each) => breakable(nameOf(overview, each)))], rows));
 }

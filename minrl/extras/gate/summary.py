@@ -31,7 +31,7 @@ def render_gate_summary(gate: Gate) -> str:
     record = gate.record
     first = gate.differences[0]
     pairs = list(zip(record["comparisons"], gate.differences, strict=True))
-    head = ["Requirement", "Result", f"{first.of} minus {first.against}", "95% interval", "Runs"]
+    head = ["Requirement", "Result", " minus ".join(first.names), "95% interval", "Runs"]
     compared = [difference for entry, difference in pairs if not entry["incomplete"]]
     notes = [
         *(f"not complete: {line}" for entry, _ in pairs for line in entry["incomplete"]),
@@ -60,7 +60,7 @@ def render_gate_summary(gate: Gate) -> str:
         )
     legend.append(f"Exit code {gate.exit_code}.")
     return render_summary_markdown(
-        f"Gate {_GATE_LABELS[gate.exit_code]}: {first.of} compared with {first.against}",
+        f"Gate {_GATE_LABELS[gate.exit_code]}: {' compared with '.join(first.names)}",
         "",
         render_summary_table(head, [_format_requirement_row(*pair) for pair in pairs], "llr"),
         notes,

@@ -11,6 +11,7 @@ from minrl.config import TrialConfig
 from minrl.config.compose import flatten_config
 from minrl.config.run_names import RunDescription
 from minrl.config.setting_warnings import list_setting_warnings
+from minrl.core import keys
 from minrl.core.code_copy import CodeCopy
 from minrl.core.garbage import freeze_imports
 from minrl.core.masking import mask_secrets
@@ -28,6 +29,7 @@ from minrl.sweeps.trainers.built_in.spelling import check_no_cut_text, check_unq
 from minrl.sweeps.trainers.inputs import TrialInputs
 from minrl.sweeps.trainers.interface import Attempt, GridCell, Progress, Trainer
 from minrl.sweeps.trainers.needs import Needs
+from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.evaluation.planned import PlannedEvaluation, plan_evaluation_of_trial
 from minrl.trainer.recording.code_copies import run_from_copy
 from minrl.trainer.recording.recipes import Recipe, build_recipe
@@ -62,6 +64,13 @@ class BuiltInTrainer(Trainer):
 
     def check_data(self, config: TrialConfig) -> Sequence[str]:
         return summarize_data(config).notes
+
+    def list_benchmarks(self, config: TrialConfig) -> Collection[str]:
+        task = load_task(config.task)
+        try:
+            return dict.fromkeys(keys.task_set_name(problem.split_set) for problem in task.heldout())
+        finally:
+            close_task(task)
 
     def check_metric(self, name: str, evaluations: Collection[str]) -> None:
         from minrl.sweeps.trainers.built_in.metric_names import check_metric_name  # it needs pandas

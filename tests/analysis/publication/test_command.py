@@ -27,7 +27,7 @@ def test_the_files_match_the_python_api_and_do_not_change_the_output(minrl, tmp_
     options = ("compare", "scores.csv", "--against", "old", "--csv", "all.csv", "--details")
     done = minrl(*options, "--table", "paper/main.tex", "--methods", "methods.md", "--summary", "summary.md")
     assert (done.returncode, done.stdout) == (0, minrl(*options).stdout + "paper/main.tex\nmethods.md\nsummary.md\n")
-    publication = open_study(tmp_path / "scores.csv").publication("old")
+    publication = open_study(tmp_path / "scores.csv").publication("old", details=True)
     assert (tmp_path / "paper/main.tex").read_text() == publication.table("tex", "main")
     assert (tmp_path / "methods.md").read_text() == publication.methods("md")
     assert (tmp_path / "summary.md").read_text() == publication.summary()

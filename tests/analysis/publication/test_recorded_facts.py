@@ -45,7 +45,7 @@ def test_the_table_has_the_settings_that_the_trials_have_recorded(sweep: Path) -
     table = read_methods(sweep.parent)[1]
     assert table.pop("Model").lower().startswith(f"toy {config.model.architecture}")
     assert table == {
-        "LoRA": f"rank {model.lora_rank}, alpha {model.lora_alpha:g} for new; not used for old",
+        "LoRA": f"not used for old; rank {model.lora_rank}, alpha {model.lora_alpha:g} for new",
         "Task": f"{config.task.name} ({', '.join(config.task.params['eval'])})",
         "Training data": Path(config.task.params["train"]).name,
         "Held-out data": "{} ({})".format(*next(iter(config.task.params["eval"].items()))),
@@ -57,10 +57,14 @@ def test_the_table_has_the_settings_that_the_trials_have_recorded(sweep: Path) -
         "Temperature in evaluation": f"{config.evaluation.temperature or config.rollout.temperature:g}",
         "Updates per step": str(config.trainer.updates_per_step),
         "Optimizer": config.optim.optimizer,
-        "Learning rate": f"{rates[1]:g} for new; {rates[0]:g} for old",
+        "Learning rate": f"{rates[0]:g} for old; {rates[1]:g} for new",
         "Learning rate schedule": f"{config.optim.schedule}, after a warm-up of {config.optim.warmup_updates} updates",
-        "Loss": "averaged over all tokens for new; divided by each response's length, and averaged over the responses "
-        "for old",
+        "Advantage baseline": "group mean",
+        "Advantage normalization": "group std",
+        "Clip range": "0.8 to 1.2",
+        "KL coefficient": str(config.algorithm.kl_loss_coef),
+        "Loss": "divided by each response's length, and averaged over the responses for old; averaged over all tokens "
+        "for new",
         "Tokens generated in a run's training": f"{min(tokens):,.0f} to {max(tokens):,.0f}",
     }
 
@@ -72,9 +76,10 @@ def test_each_sentence_follows_from_the_folders(sweep: Path) -> None:
     assert {str(TrialRecord(path).status().state) for path in sweep.glob("*-?")} == {"done"}
     rollout = records[0].config().rollout
     scored = count_scored_problems(rollout.score_problems, rollout.prompts_per_step)
-    assert read_methods(sweep.parent)[0] == [
+    assert read_methods(sweep.parent, details=True)[0] == [
         "We compared new with the baseline old.",
         "Each run was trained with the settings in the table below.",
+        "new differs from old in LoRA (rank 8, alpha 32), learning rate (0.0002) and loss (averaged over all tokens).",
         f"Each variant has {len(seeds)} runs (seeds {min(seeds)}-{max(seeds)}).",
         "The main endpoint is the held-out accuracy of averaged weights.",
         "We also report the late training accuracy, the late entropy, the late KL to the base and the held-out "
@@ -133,7 +138,7 @@ def test_failed_trials_best_values_and_further_evaluations_follow_from_the_folde
     text = " ".join(sentences)
     assert "we tuned optim.lr_scale over 1, 3 and 9" in text
     assert f"held-out accuracy: {best} for " in text
-    assert "cold is a further evaluation of the trained models, with evaluation.temperature=0.5." in sentences
+    assert "Cold is a further benchmark, with evaluation.temperature=0.5." in sentences
     assert f"new seed 4 (ended early, last step {TrialRecord(sweep / f'new-{best}-4').status().step})" in text
     assert "No tuning" not in text
 
@@ -142,5 +147,5 @@ def test_a_missing_test_has_its_reason_and_no_advice(tmp_path: Path) -> None:
     write_sweep(tmp_path, {"old": SHARED, "new": [*SHARED, "evaluation.temperature=0.5"]})
     sentences, table = read_methods(tmp_path)
     assert any(sentence.endswith("another temperature (new: 0.5; old: 1).") for sentence in sentences)
-    assert table["Temperature in evaluation"] == "0.5 for new; 1 for old"
+    assert table["Temperature in evaluation"] == "1 for old; 0.5 for new"
     assert "--" not in " ".join(sentences)

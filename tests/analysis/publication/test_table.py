@@ -122,8 +122,8 @@ def test_missing_cells_are_dashes_and_change_the_number_of_seeds() -> None:
 def test_a_difference_that_depends_on_failed_runs_has_a_footnote_and_no_star(planted) -> None:
     runs = planted({"old": {}, "new": {SCORE: 0.05}}, range(5), stopped={("new", 1): 10})
     table = page(Study([runs]))
-    assert "failed runs" in table.footnote(table.rows[2][2])
-    assert "1 diverged" in table.footnote(table.rows[2][0])
+    assert "failed runs" in table.footnote(table.rows[-1][2])
+    assert "1 diverged" in table.footnote(table.rows[-1][0])
 
 
 def test_scores_in_percent_and_other_units_are_not_multiplied(planted) -> None:
@@ -167,7 +167,7 @@ def test_the_spread_is_that_of_seeds_if_results_are_means_over_an_axis(planted) 
     study = Study(parts)
     late = study.metrics.query("variant == 'old' and key == @SCORE and step == 20").groupby("seed")["value"].mean()
     table = page(study)
-    assert table.rows[1][1:3] == ["4", f"{100 * late.mean():.1f} ({100 * late.std():.1f})"]
+    assert table.rows[2][1:3] == ["4", f"{100 * late.mean():.1f} ({100 * late.std():.1f})"]
     assert "means over rollout.n = 2, 8" in table.text
     assert "Only runs with rollout.n = 8" in page(study, at={"rollout.n": 8}).text
 
@@ -179,12 +179,19 @@ def test_held_out_sets_of_a_sweep_have_the_stars_of_its_table_of_benchmarks(plan
     sets = [own.assign(key=f"val/{name}/average_at_4", value=own["value"] + k * noise) for k, name in enumerate("ab")]
     study = Study([replace(runs, metrics=pd.concat([runs.metrics, *sets], ignore_index=True))])
     table = page(study)
-    assert table.rows[0][2:] == ["a", "b", "Late held-out accuracy (%)", "Pass@4 (%)"], (
-        "the main result is the only mean"
-    )
+    assert table.rows[0][2:] == ["A", "B", "All"], "the main result is the only mean"
     for row in study.benchmarks("old").query("point != '' and set != 'mean'").to_dict("records"):
-        cell = table.cells[row["point"]][row["set"]]
+        cell = table.cells[row["point"]][row["set"].upper()]
         assert (cell.split()[0], cell.endswith("*")) == (f"{100 * row['mean']:.1f}", row["significant"])
+
+
+def test_metrics_that_differ_only_in_their_benchmark_get_its_name() -> None:
+    runs = {
+        (name, seed): {f"eval/{benchmark}/accuracy": level + seed / 100 for benchmark in ("gsm8k", "math")}
+        for name, level in {"old": 0.5, "new": 0.6}.items()
+        for seed in range(3)
+    }
+    assert page(Study([imported(runs)])).rows[0][2:] == ["gsm8k", "math"]
 
 
 def test_an_unknown_format_and_a_study_of_one_variant_are_rejected() -> None:
