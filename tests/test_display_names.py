@@ -50,7 +50,7 @@ def test_people_read_no_id_and_programs_no_name(options: dict, tmp_path: Path, m
         "legend": str([point["name"] for point in build_document(session, "overview", {})["points"]]),
         "MLflow": mlflow.verdict + mlflow.description.partition("Trials:")[0],
         "figures": str([(figure.layout.meta["finding"], figure.layout.meta["caption"]) for figure in figures]),
-        "curves": str([trace.name for trace in figures[-1].data if trace.showlegend is not False]),
+        "curves": str([trace.name for trace in figures[-1].data]),
     }
     with_ids = {
         name: [line for line in text.splitlines() if IDS.search(line) and "incomplete" not in line]
