@@ -2,7 +2,6 @@
 
 import ipaddress
 import logging
-import math
 import os
 import re
 import secrets
@@ -10,16 +9,17 @@ import shlex
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 from collections.abc import Collection, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from importlib import import_module
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock, patch
 
 import psutil
 import ray
+from ray._private.node import Node
 from ray.job_config import JobConfig
 
 from minrl.core.errors import ConfigError, MachineError, first_error_line
@@ -43,7 +43,7 @@ RAY_ENV_VARS = {
 }
 START_TIMEOUT_S = 60  # for Ray's server, which takes longer than Ray's own 20 seconds if all cores are busy
 START_ATTEMPTS = 3  # Ray gives its agents a fixed 15 s to load, too little on a busy machine or a cold network disk
-SHUTDOWN_TIMEOUT_S = 5.0  # for workers, which check every second whether their daemon still runs
+SHUTDOWN_TIMEOUT_S = 10.0  # for killed processes, which may have to free much memory
 OBJECT_STORE_BYTES = 128 * 2**20  # only the jobs' configurations are stored there
 RAY_CONSTANTS_MODULE = "ray._private.ray_constants"
 TESTED_RAY = "ray==2.61.0"
@@ -103,17 +103,18 @@ def _init_ray(address: str | None, stop: StopRequest) -> None:
 def _shut_down_ray() -> None:
     """Ends Ray with all of its processes.
 
-    `ray.shutdown` waits only for the daemons, and workers may run for some seconds longer on a busy machine.
+    `ray.shutdown` ends only the daemons, and workers would run for some seconds longer.
     """
     started = {child for daemon in _daemons for child in _list_process_tree(daemon)}
     _daemons.clear()
-    threading.Thread(target=_kill_daemons_after_raylet, args=(started,), daemon=True).start()
-    ray.shutdown()
-    alive = _wait_for_exit(started, SHUTDOWN_TIMEOUT_S)
-    for process in alive:
+    # Ray would first send each daemon a signal that it blocks, and wait a second for it.
+    kill_at_once = Node.kill_all_processes
+    with patch.object(Node, "kill_all_processes", lambda node, **_: kill_at_once(node, check_alive=False)):
+        ray.shutdown()
+    for process in started:
         with suppress(psutil.NoSuchProcess):
             process.kill()
-    _wait_for_exit(alive, SHUTDOWN_TIMEOUT_S)
+    _wait_for_exit(started, SHUTDOWN_TIMEOUT_S)
 
 
 def _list_process_tree(process: psutil.Process) -> list[psutil.Process]:
@@ -121,20 +122,6 @@ def _list_process_tree(process: psutil.Process) -> list[psutil.Process]:
         return [process, *process.children(recursive=True)]
     except psutil.NoSuchProcess:
         return []
-
-
-def _kill_daemons_after_raylet(started: Collection[psutil.Process]) -> None:
-    """Kills Ray's other daemons as soon as the raylet has ended, because nothing needs them then.
-
-    Ray would send each of them a signal that they block, and wait a second for it.
-    """
-    raylets = {process for process in started if _get_process_name(process) == "raylet"}
-    _wait_for_exit(raylets, math.inf)
-    if not raylets:
-        return
-    for process in set(started) - raylets:
-        with suppress(psutil.NoSuchProcess):
-            process.kill()
 
 
 def _wait_for_exit(processes: Collection[psutil.Process], seconds: float) -> list[psutil.Process]:
@@ -175,6 +162,7 @@ def _start_local_ray() -> None:
             _disable_ray_constant("ENABLE_RAY_CLUSTER"),
             _disable_ray_constant("RAY_ENABLE_UV_RUN_RUNTIME_ENV"),
             _quote_commands_for_posix(),
+            _skip_unused_daemons(),
         ):
             ray.init(
                 address="local",
@@ -234,16 +222,18 @@ def _disable_ray_constant(name: str) -> Iterator[None]:
         constants[name] = previous
 
 
-@contextmanager
-def _quote_commands_for_posix() -> Iterator[None]:
+def _quote_commands_for_posix() -> AbstractContextManager[object]:
     """Ray quotes the commands of its processes by the rules of Windows, which miss an apostrophe in a path."""
     # Needed until tests/upstream/test_ray.py::test_quotes_of_commands fails.
-    for_windows = subprocess.list2cmdline
-    subprocess.list2cmdline = shlex.join  # type: ignore[assignment]
-    try:
-        yield
-    finally:
-        subprocess.list2cmdline = for_windows
+    return patch.object(subprocess, "list2cmdline", shlex.join)
+
+
+def _skip_unused_daemons() -> AbstractContextManager[object]:
+    """Keeps Ray from starting the dashboard's server, the autoscaler, and the process that forwards workers' output.
+
+    They take seconds to load, and `ray.init` has no option against them.
+    """
+    return patch.multiple(Node, start_api_server=Mock(), start_monitor=Mock(), start_log_monitor=Mock())
 
 
 def _reset_auth_token_cache() -> None:

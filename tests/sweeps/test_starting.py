@@ -55,6 +55,7 @@ def test_a_sweep_that_was_stopped_before_its_first_trial_runs_by_the_same_comman
     assert process.returncode == 0, printed
     started = Counter(seen.values())
     assert started.keys() >= NEEDED
+    assert started.keys().isdisjoint({"dashboard.py", "monitor.py", "log_monitor.py"})
     assert [name for child, name in seen.items() if is_process_alive(child.pid)] == []
     assert started["default_worker.py"] == 1  # no process starts that runs no trial
 
