@@ -9,7 +9,7 @@ from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.progress.conclusion import mark_failed_if_error
 from minrl.sweeps.progress.logs import SweepLog
 from minrl.sweeps.ray_tune.scheduling import JobSchedule
-from minrl.sweeps.ray_tune.starting import check_nodes, handle_stop, start_ray_and_check_mlflow
+from minrl.sweeps.ray_tune.starting import check_nodes, handle_stop, start_ray_and_check_mlflow, starts_ray_early
 from minrl.sweeps.running.activity import leave_to_runners
 from minrl.sweeps.running.display import announce_start, open_sweep_log, show_progress
 from minrl.sweeps.running.driver_mirror import copy_trials_to_mlflow, update_mlflow_sweep_run
@@ -32,6 +32,7 @@ class RayTuneRunner(Runner):
 
     stop: StopRequest
     _held: ExitStack  # Ray and the driver's lock
+    _bases: BaseModelTraining
     _is_driver = True
 
     def accept(self, submission: Submission) -> Submission:
@@ -50,11 +51,14 @@ class RayTuneRunner(Runner):
         options, shared, console = self.options, self.shared, self.console
         self.stop = held.enter_context(handle_stop(sweep, options, console))
         self._held = held.enter_context(ExitStack())
+        self._bases = self._held.enter_context(BaseModelTraining(sweep.bases_dir))
         if options.follows:
             wait_for_sweep_lock(partial(lock_sweep, shared.path, is_driver=True), shared, self._held, console)
             self._held.enter_context(self.stop.fresh_stop_file())
             wait_for_orphaned_trials(partial(read_ledger, shared.path), console)
         else:
+            if starts_ray_early(sweep, options):
+                self._bases.preload(sweep.to_train)
             self._held.enter_context(start_ray_and_check_mlflow(sweep, options, shared, self.stop, console))
 
     @contextmanager
@@ -93,7 +97,7 @@ class RayTuneRunner(Runner):
         from minrl.sweeps.ray_tune.tuner import run_jobs  # only here, because a finished sweep needs no Ray
 
         with (
-            BaseModelTraining(queue.sweep.bases_dir) as bases,
+            self._bases as bases,  # their processes end with the trials, and not with the summary
             show_progress(queue, progress, bases, self.console, log) as refresh_progress,
             copy_trials_to_mlflow(queue) as refresh_mlflow,
         ):

@@ -55,12 +55,17 @@ def start_ray_and_check_mlflow(
         yield
 
 
-def _start_ray_early(sweep: PlannedSweep, options: RunOptions, stop: StopRequest) -> AbstractContextManager[None]:
-    """Starts Ray on this machine if there are trials to run, so that nothing is written if it cannot start."""
+def starts_ray_early(sweep: PlannedSweep, options: RunOptions) -> bool:
+    """Whether this machine has trials to run, and their processes may start before the submission is recorded."""
     has_work = any(sweep.has_to_run(match.row) and match.source is not WorkSource.archive for match in sweep.matches)
     is_running = is_sweep_running(SharedFolder(sweep.sweep_dir))
     is_elsewhere = options.trains_elsewhere or not options.storage.shares_runs_dir or is_running
-    if not has_work or is_elsewhere or options.on_start is not None:  # Ray would keep the caller's output open
+    return has_work and not is_elsewhere and options.on_start is None  # they would keep the caller's output open
+
+
+def _start_ray_early(sweep: PlannedSweep, options: RunOptions, stop: StopRequest) -> AbstractContextManager[None]:
+    """Starts Ray on this machine if there are trials to run, so that nothing is written if it cannot start."""
+    if not starts_ray_early(sweep, options):
         return nullcontext()
     # Imported here, because a finished sweep should not wait for Ray.
     from minrl.sweeps.ray_tune.connection import connect_to_ray

@@ -5,6 +5,8 @@ import signal
 import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from multiprocessing import resource_tracker
 from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
 from pathlib import Path
@@ -17,7 +19,7 @@ from minrl.core.garbage import freeze_imports
 from minrl.core.gpus import show_only_gpus
 from minrl.core.host import available_cores
 from minrl.core.nonfatal import protect_output
-from minrl.core.signals import STOP_SIGNALS
+from minrl.core.signals import STOP_SIGNALS, block_signals
 from minrl.core.values import pluralize
 from minrl.sweeps.planning.trials import PlannedTrial, collect_base_model_configs
 from minrl.trainer.custom_code.loading import set_code_search_folder
@@ -60,11 +62,18 @@ class BaseModelTraining:
         self._waiting: deque[BaseModelJob] = deque()
         self._bases_dir = bases_dir
         self._running: dict[str, tuple[BaseProcess, Connection, BaseModelJob]] = {}
+        self._spare: tuple[BaseProcess, Connection] | None = None
         self._progress_by_model: dict[str, float] = {}
 
     @property
     def num_running(self) -> int:
         return len(self._running)
+
+    def preload(self, trials: Sequence[PlannedTrial]) -> None:
+        """If these trials lack a base model on a CPU, starts its process, which loads its packages and then waits."""
+        on_cpu = collect_base_model_configs(trial for trial in trials if not trial.config.resources.gpus)
+        if self._spare is None and find_missing_base_models(on_cpu, self._bases_dir):
+            self._spare = _start_process(self._bases_dir, devices=())
 
     def add(self, trial: PlannedTrial, code_folder: Path | None = None, devices: Sequence[str] = ()) -> None:
         """Trains the trial's base model if it is missing. See `TrialJob` for `code_folder` and `devices`."""
@@ -78,7 +87,10 @@ class BaseModelTraining:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
-        for process, _, _ in self._running.values():
+        processes = [process for process, _, _ in self._running.values()]
+        if self._spare is not None:
+            processes.append(self._spare[0])
+        for process in processes:
             process.kill()
             process.join()
 
@@ -108,13 +120,26 @@ class BaseModelTraining:
             if self.max_running is not None and self.num_running >= self.max_running:
                 return
             job = self._waiting.popleft()
-            receiver, sender = multiprocessing.Pipe(duplex=False)
-            process = multiprocessing.get_context("spawn").Process(
-                target=_train_base_model, args=(job, self._bases_dir, sender)
-            )
-            process.start()
-            sender.close()
-            self._running[job.trial.base] = (process, receiver, job)
+            if self._spare is None or job.devices:
+                process, pipe = _start_process(self._bases_dir, job.devices)
+            else:
+                (process, pipe), self._spare = self._spare, None
+            self._running[job.trial.base] = (process, pipe, job)
+            with suppress(ConnectionError):  # `progress` reports that the process has died
+                pipe.send(job)
+
+
+def _start_process(bases_dir: Path, devices: Sequence[str]) -> tuple[BaseProcess, Connection]:
+    """A process that trains the one job that it is sent."""
+    pipe, child_pipe = multiprocessing.Pipe()
+    process = multiprocessing.get_context("spawn").Process(
+        target=_train_base_model, args=(bases_dir, devices, child_pipe)
+    )
+    resource_tracker.ensure_running()  # its start would unblock signals
+    with block_signals(STOP_SIGNALS):  # until the process has its handlers
+        process.start()
+    child_pipe.close()
+    return process, pipe
 
 
 def _compute_max_concurrency(job: BaseModelJob) -> int:
@@ -148,32 +173,36 @@ def wait_for_base_model(folder: Path, should_stop: Callable[[], bool]) -> bool:
 def _receive_progress(receiver: Connection) -> float | str | None:
     try:
         message: float | str | None = receiver.recv()
-    except EOFError:
+    except EOFError, ConnectionError:  # the second if it had not read its job
         return "the process that trains the base model died: see what it printed above"
     return message
 
 
 @protect_output()
-def _train_base_model(job: BaseModelJob, bases_dir: Path, sender: Connection) -> None:
-    """Trains a base model. Sends the share of completed steps repeatedly, then None, or an error message."""
+def _train_base_model(bases_dir: Path, devices: Sequence[str], pipe: Connection) -> None:
+    """Trains the job that it receives. Sends the share of completed steps repeatedly, then None, or an error."""
     for signal_number in STOP_SIGNALS:  # the driver receives them too, and then ends this process
         signal.signal(signal_number, record_stop_signal)
-    if job.devices:
-        show_only_gpus(job.devices)
-    if job.code_folder is not None:
-        set_code_search_folder(job.code_folder)
-    trial = job.trial
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+    if devices:
+        show_only_gpus(devices)
     with freeze_imports():  # only in this process, because the driver needs no torch
         from minrl.trainer.trial.base_models.ensure import ensure_base_model
 
     try:
+        trial, code_folder, _ = pipe.recv()
+    except EOFError:  # the driver was killed
+        return
+    if code_folder is not None:
+        set_code_search_folder(code_folder)
+    try:
         with run_from_copy(trial.code):
-            ensure_base_model(trial.config, bases_dir, lambda step, steps, loss: sender.send(step / steps), trial.base)
-        sender.send(None)
+            ensure_base_model(trial.config, bases_dir, lambda step, steps, loss: pipe.send(step / steps), trial.base)
+        pipe.send(None)
     except ConfigError as error:
-        sender.send(str(error))
+        pipe.send(str(error))
     except StopSignalInterrupt as reason:
         time.sleep(DRIVER_STOP_WAIT_S)  # if the driver stops, too, this is no failure
-        sender.send(f"{reason}: run the same command again")
+        pipe.send(f"{reason}: run the same command again")
     except BrokenPipeError:  # the driver was killed, so nothing waits for this base model
         return

@@ -74,6 +74,8 @@ class NoBases:
     def __init__(self, bases_dir: Path) -> None:
         self.bases_dir = bases_dir
 
+    def preload(self, trials) -> None: ...
+
     def add(self, trial, code_folder=None, devices=()) -> None: ...
 
     def __enter__(self) -> Self:

@@ -46,9 +46,9 @@ def test_given_models_need_no_base(write_spec: WriteSpec, tmp_path: Path) -> Non
     assert describe_base_models(collect_base_model_configs(trials), tmp_path) is None
 
 
-def make_when_told(job: bases.BaseModelJob, bases_dir: Path, answer: Connection) -> None:
+def make_when_told(bases_dir: Path, devices, answer: Connection) -> None:
     """In the place of training: makes a base's folder once there is a file `go`."""
-    name = job.trial.base
+    name = answer.recv().trial.base
     (bases_dir / f"{name}.begun").touch()
     while not (bases_dir / "go").exists():
         time.sleep(0.01)
@@ -76,3 +76,43 @@ def test_base_models_are_trained_sequentially_on_one_core(
             time.sleep(0.01)
     assert (tmp_path / first).is_dir()
     assert (tmp_path / second).is_dir()
+
+
+@pytest.mark.long
+def test_a_preloaded_process_trains_the_first_base_model(
+    own_bases: list[PlannedTrial], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(bases, "_train_base_model", make_when_told)
+    with BaseModelTraining(tmp_path) as training:
+        training.preload(own_bases)
+        [process] = multiprocessing.active_children()
+        assert training.progress() is None, "it has no job yet"
+        training.add(own_bases[0])
+        assert multiprocessing.active_children() == [process]
+        (tmp_path / "go").touch()
+        while training.progress() is not None:
+            time.sleep(0.01)
+        training.preload(own_bases[:1])
+        assert multiprocessing.active_children() == [], "this base model is there"
+    assert (tmp_path / own_bases[0].base).is_dir()
+
+
+def test_a_preloaded_process_without_a_job_ends_with_the_block(own_bases: list[PlannedTrial], tmp_path: Path) -> None:
+    earlier = set(multiprocessing.active_children())
+    with BaseModelTraining(tmp_path / "bases") as training:
+        training.preload(own_bases)
+        [process] = set(multiprocessing.active_children()) - earlier
+    assert not process.is_alive()
+    assert not (tmp_path / "bases").exists()
+
+
+def test_the_death_of_a_preloaded_process_is_reported(own_bases: list[PlannedTrial], tmp_path: Path) -> None:
+    earlier = set(multiprocessing.active_children())
+    with BaseModelTraining(tmp_path / "bases") as training:
+        training.preload(own_bases)
+        [process] = set(multiprocessing.active_children()) - earlier
+        process.kill()
+        process.join()
+        training.add(own_bases[0])
+        with pytest.raises(bases.BaseModelError, match="the process that trains the base model died"):
+            training.progress()
