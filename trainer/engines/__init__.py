@@ -52,7 +52,7 @@ class Engine(Protocol):
         """Sets average = kept * average + (1 - kept) * weight for each trained parameter. Gathers no weights."""
 
     def average(self) -> dict[str, Tensor]:
-        """A complete copy of the average, in float32 in the host's memory."""
+        """The complete average, in float32 in the host's memory. Later steps do not change these tensors."""
 
     def set_average(self, weights: Mapping[str, Tensor]) -> None: ...
 
@@ -62,11 +62,13 @@ class Engine(Protocol):
         The tensors are copies in the host's memory, which later updates do not change.
         """
 
-    def snapshot(self, trial: Path) -> tuple[dict[str, Any], ShardWriter | None]:
+    def snapshot(self, trial: Path, is_last: bool = False) -> tuple[dict[str, Any], ShardWriter | None]:
         """The state for a checkpoint in the folder `trial`.
 
         With several ranks, the state is only the layout, and the function writes a file of each rank to a folder, with
         its part of the average. Call it once, in another thread: training continues.
+
+        is_last: no update follows until the state is written. So only the weights have to be copies.
         """
 
     def load_state(self, state: dict[str, Any]) -> None: ...

@@ -38,8 +38,8 @@ class DeepSpeedEngineWithCritic(DeepSpeedEngine):
     def state(self) -> dict[str, Any]:
         return super().state() | copy_state_to_host(self._critic.state())
 
-    def snapshot(self, trial: Path) -> tuple[dict[str, Any], ShardWriter | None]:
-        state, write_shards = super().snapshot(trial)
+    def snapshot(self, trial: Path, is_last: bool = False) -> tuple[dict[str, Any], ShardWriter | None]:
+        state, write_shards = super().snapshot(trial, is_last)
         if write_shards is not None:  # otherwise it is the complete `state`
             state |= copy_state_to_host(self._critic.state())
         return state, write_shards

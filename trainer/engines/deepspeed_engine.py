@@ -130,7 +130,7 @@ class DeepSpeedEngine:
         weights = {name: policy[canonical] for name, canonical in self._canonical_parameter_names().items()}
         return {"policy": weights, "optimizer": {"state": moments, "param_groups": self._param_groups(len(policy))}}
 
-    def snapshot(self, trial: Path) -> tuple[dict[str, Any], ShardWriter | None]:
+    def snapshot(self, trial: Path, is_last: bool = False) -> tuple[dict[str, Any], ShardWriter | None]:
         if self._config.engine.ranks == 1 or not all(self._controller.call("shard.state.sees", trial)):
             return self.state(), None
         self._controller.call("shard.state.stage")

@@ -73,7 +73,7 @@ class CombinedOptimizer:
         self._all: list[Optimizer] = list(created) if isinstance(created, list | tuple) else [created]
         if not self._all or not all(isinstance(optimizer, Optimizer) for optimizer in self._all):
             raise ConfigError(f"{function.given} must return a torch.optim.Optimizer, or a list of them")
-        self._is_built_in = optim.optimizer in BUILT_IN_OPTIMIZERS
+        self.is_built_in = optim.optimizer in BUILT_IN_OPTIMIZERS
         lr = function.arguments.get("lr")
         rates = [[float(group.get("lr") or 0) for group in optimizer.param_groups] for optimizer in self._all]
         self.warnings: list[str] = []
@@ -99,7 +99,7 @@ class CombinedOptimizer:
     def load_state(self, state: Mapping[str, Any]) -> None:
         """Loads the optimizers' state. Built-in ones keep their settings, which may differ from those of a trunk."""
         for optimizer, saved in zip(self._all, [state["optimizer"], *state.get(MORE_OPTIMIZERS, ())], strict=True):
-            current_settings = {"param_groups": optimizer.state_dict()["param_groups"]} if self._is_built_in else {}
+            current_settings = {"param_groups": optimizer.state_dict()["param_groups"]} if self.is_built_in else {}
             optimizer.load_state_dict({**saved, **current_settings})
 
 

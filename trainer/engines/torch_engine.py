@@ -117,7 +117,7 @@ class TorchEngine:
         self._average.add(trainable_parameters(self.policy).items(), kept)
 
     def average(self) -> dict[str, Tensor]:
-        return {name: weight.clone() for name, weight in self._average.get().items()}
+        return self._average.share()
 
     def set_average(self, weights: Mapping[str, Tensor]) -> None:
         self._average.set(weights.items())
@@ -129,11 +129,17 @@ class TorchEngine:
             parameter.copy_(weights[name])
 
     def state(self) -> dict[str, Any]:
-        critic = {} if self._critic is None else self._critic.state()
-        return copy_state_to_host({"policy": checkpoint_state_dict(self.policy), **self._optimizers.state(), **critic})
+        return copy_state_to_host(self._collect_model_states() | self._optimizers.state())
 
-    def snapshot(self, trial: Path) -> tuple[dict[str, Any], None]:
+    def snapshot(self, trial: Path, is_last: bool = False) -> tuple[dict[str, Any], None]:
+        # The state of a custom optimizer may share memory with the weights.
+        if is_last and self._trainable[0].is_cpu and self._optimizers.is_built_in:
+            return copy_state_to_host(self._collect_model_states()) | self._optimizers.state(), None
         return self.state(), None
+
+    def _collect_model_states(self) -> dict[str, Any]:
+        critic = {} if self._critic is None else self._critic.state()
+        return {"policy": checkpoint_state_dict(self.policy), **critic}
 
     def load_state(self, state: dict[str, Any]) -> None:
         self._average.wait()

@@ -21,6 +21,7 @@ class RunningAverage:
         self._device = device
         self._uses_thread = device.type == "cuda" and not one_by_one  # on a CPU, it would take the sampler's cores
         self._average: dict[str, Tensor] = {}
+        self._shared: set[str] = set()  # the names of tensors that `share` has given away
         self._pending: Future[None] | None = None
 
     def add(self, weights: Iterable[tuple[str, Tensor]], kept: float) -> None:
@@ -51,6 +52,11 @@ class RunningAverage:
         self.wait()
         return self._average
 
+    def share(self) -> dict[str, Tensor]:
+        """The averages, which nothing changes afterwards. They are not copied: the next `add` makes new tensors."""
+        self._shared = set(self.get())
+        return dict(self._average)
+
     def set(self, weights: Iterable[tuple[str, Tensor]]) -> None:
         self.wait()
         self._add_now(weights, 0.0)
@@ -58,6 +64,8 @@ class RunningAverage:
     def _add_now(self, weights: Iterable[tuple[str, Tensor]], kept: float) -> None:
         for name, weight in weights:
             if kept and name in self._average:
-                torch.lerp(weight.detach().cpu(), self._average[name], kept, out=self._average[name])
+                target = None if name in self._shared else self._average[name]
+                self._average[name] = torch.lerp(weight.detach().cpu(), self._average[name], kept, out=target)
             else:
                 self._average[name] = weight.detach().to("cpu", copy=True)
+            self._shared.discard(name)

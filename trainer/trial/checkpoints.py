@@ -45,13 +45,16 @@ class CheckpointSaver:
         if trainer.keep_policy_every and step and step % trainer.keep_policy_every == 0:
             self.save_policy(self._path / POLICIES_DIR / f"step_{step}")
 
-    def save_checkpoint(self, progress: TrialProgress) -> None:
-        """Starts to save a checkpoint, except between two refreshes, because waiting samples would be lost."""
+    def save_checkpoint(self, progress: TrialProgress, is_last: bool = False) -> None:
+        """Starts to save a checkpoint, except between two refreshes, because waiting samples would be lost.
+
+        is_last: no update follows before `wait`, which spares a copy of the optimizer's state.
+        """
         self.wait()
         if progress.step % get_refresh_interval(self._config) or has_checkpoint(self._folder, progress.step):
             return
         method = serialize_step_state(self._components)  # first, because it may fail, and other ranks would wait
-        state, write_parts = self._components.engine.snapshot(self._path)
+        state, write_parts = self._components.engine.snapshot(self._path, is_last)
         state |= self._average.state(self._components.engine, in_parts=write_parts is not None) | method
         self._pending_write = self._thread.submit(save_checkpoint, self._folder, replace(progress), state, write_parts)
 

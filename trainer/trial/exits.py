@@ -28,7 +28,7 @@ log = logging.getLogger(__name__)
 def finish_trial(trial: RunningTrial) -> TrialStatus:
     """Writes what remains of the trial: its policies, and the state from which it can take more steps."""
     if saves_last_checkpoint(trial.config):
-        trial.saver.save_checkpoint(trial.progress)
+        trial.saver.save_checkpoint(trial.progress, is_last=True)
     trial.report_phase(trial.progress.step, "saving and evaluating the final policy")
     seed_global_rngs(trial.config, "final")
     save_and_evaluate_policies(trial)
@@ -42,7 +42,7 @@ def finish_trial(trial: RunningTrial) -> TrialStatus:
 
 def pause_trial(trial: RunningTrial) -> TrialStatus:
     """Saves the state and the policy from which other trials continue."""
-    trial.saver.save_checkpoint(trial.progress)
+    trial.saver.save_checkpoint(trial.progress, is_last=True)
     trial.saver.wait()
     prune_checkpoints(trial.record.path / "checkpoints", keep=1)
     trial.saver.save_policy(trial.record.path / "policy")
@@ -95,6 +95,6 @@ def _interrupt_between_steps(trial: RunningTrial) -> None:
     if trial.has_ended:
         return
     if trial.progress.step > 0:
-        trial.saver.save_checkpoint(trial.progress)
+        trial.saver.save_checkpoint(trial.progress, is_last=True)
         trial.saver.wait()
     trial.end(LifecycleState.interrupted)

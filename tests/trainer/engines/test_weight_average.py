@@ -52,6 +52,19 @@ def test_an_error_of_the_thread_is_raised(may_copy: threading.Event) -> None:
         average.get()
 
 
+def test_a_shared_average_stays_as_it_is_and_the_next_one_has_the_same_bits() -> None:
+    first, *later = torch.randn(3, 100, generator=torch.Generator().manual_seed(0))
+    shared, private = RunningAverage(torch.device("cpu")), RunningAverage(torch.device("cpu"))
+    for average in (shared, private):
+        average.set([("weight", first)])
+    given = shared.share()
+    for weight in later:
+        for average in (shared, private):
+            average.add([("weight", weight)], kept=0.25)
+    assert torch.equal(given["weight"], first)
+    assert torch.equal(shared.get()["weight"], private.get()["weight"])
+
+
 def update(changed: TorchEngine) -> None:
     changed.update(mini_batch(algorithm()), scores(), algorithm(), LR)
 

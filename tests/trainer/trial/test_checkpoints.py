@@ -1,5 +1,6 @@
 """Checkpoints are written while training continues, and policies are kept on request."""
 
+import copy
 import errno
 import os
 import shutil
@@ -19,6 +20,7 @@ from minrl.trainer.loop import train_step
 from minrl.trainer.recording.checkpoint import save_checkpoint
 from minrl.trainer.recording.trial_ids import compute_trial_id
 from minrl.trainer.trial import checkpoints, exits, run
+from minrl.trainer.trial.finish import save_and_evaluate_policies
 from minrl.trainer.trial.run import run_trial
 
 Compose = Callable[..., TrialConfig]
@@ -62,6 +64,33 @@ def test_training_continues_while_a_checkpoint_is_written(
     assert [status.step for status in start(config, killed.path, bases_dir)] == [2, 3, 4]
     assert numbers(killed) == numbers(alive)
     assert weights(killed.path / "policy") == weights(alive.path / "policy")
+
+
+def test_the_final_evaluation_does_not_change_the_last_checkpoint(
+    tmp_path: Path, tiny_config: Compose, bases_dir: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It puts other weights into the engine, while the checkpoint is written from tensors that are partly no copies."""
+    copied, evaluated, unchanged = Event(), Event(), []
+
+    def after_the_evaluation(folder: Path, progress: Any, state: dict[str, Any], write_parts: None) -> None:
+        before = copy.deepcopy(state)
+        copied.set()
+        assert evaluated.wait(60)
+        for part in ("policy", "average"):
+            torch.testing.assert_close(state[part], before[part], rtol=0, atol=0)
+        torch.testing.assert_close(state["optimizer"]["state"], before["optimizer"]["state"], rtol=0, atol=0)
+        unchanged.append(progress.step)
+
+    def evaluate(trial: Any) -> None:
+        assert copied.wait(60)
+        save_and_evaluate_policies(trial)
+        evaluated.set()
+
+    monkeypatch.setattr(checkpoints, "save_checkpoint", after_the_evaluation)
+    monkeypatch.setattr(exits, "save_and_evaluate_policies", evaluate)
+    config = tiny_config("algorithm=reinforce", "trainer.steps=2", "evaluation.final_k=1", "evaluation.average_power=1")
+    list(start(config, tmp_path / "trial", bases_dir))
+    assert unchanged == [2]
 
 
 def test_a_checkpoint_that_cannot_be_written_fails_the_trial(
