@@ -73,6 +73,7 @@ SKINNY_COMMANDS = (
 )
 # They read runs once, and end.
 _SHORT_LIVED_COMMANDS = ("figures", "compare", "claims", "literature", "report", "export", "status", "sync")
+_SCHEDULING_COMMANDS = ("sweep", "tune", "work", "reevaluate")  # their models are in other processes
 _TRAINING_COMMANDS = ("init", "sweep", "tune", "work", "train", "reevaluate")  # they continue if their output fails
 _EPILOG = "Try [bold]minrl sweep demo[/] to train a toy model."
 _SKINNY_EPILOG = (
@@ -197,7 +198,7 @@ def main() -> None:
     with (
         protect_output() if command in _TRAINING_COMMANDS else nullcontext(),
         escape_terminal_output(),
-        _reduce_garbage_collection() if is_short_lived else nullcontext(),
+        _reduce_garbage_collection() if is_short_lived or command in _SCHEDULING_COMMANDS else nullcontext(),
     ):
         _run_app_and_report_errors()
 
@@ -206,7 +207,7 @@ def main() -> None:
 def _reduce_garbage_collection() -> Iterator[None]:
     """Makes the garbage collector run rarely, and skip existing objects at exit.
 
-    Imports create many objects and little garbage. Scanning them slows a short command.
+    Imports create many objects and little garbage. Scanning them slows a command that holds no model.
     """
     from minrl.core.garbage import freeze_at_exit
 

@@ -21,6 +21,7 @@ PLACE_KEY = "place"  # in the first result on a cluster: the fields of `TrialPla
 SLOTS_KEY = "slots"
 PARKED_KEY = "parked"
 PARKED_POLL_S = 0.5
+REPORT_INTERVAL_S = 2.0  # after each result, the trial waits for Tune, so short steps share one
 
 
 class SweepTrainable(Trainable):  # type: ignore[misc]  # Ray ships no types
@@ -55,10 +56,13 @@ class SweepTrainable(Trainable):  # type: ignore[misc]  # Ray ships no types
             time.sleep(PARKED_POLL_S)
             return {}
         self._runner = self._runner or self._make_runner()
-        result = self._runner.step()
-        if self._runner.has_stepped and not self._has_reported_step:
-            self._has_reported_step = result[STEPPED_KEY] = True
-        return result
+        deadline = time.monotonic() + REPORT_INTERVAL_S
+        while True:
+            result = self._runner.step()
+            if self._runner.has_stepped and not self._has_reported_step:
+                self._has_reported_step = result[STEPPED_KEY] = True
+            if result or time.monotonic() > deadline:
+                return result
 
     def cleanup(self) -> None:
         if self._runner is not None:

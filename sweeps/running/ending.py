@@ -26,14 +26,15 @@ def finish_sweep(queue: JobQueue, rows: Sequence[TrialRow], console: Console) ->
     with warn_on_error("the search for leftover files"):
         clean_up_after_trials(sweep.sweep_dir, rows, queue.record.plan["submitted_at"], console)
     send_ended_trials(rows, queue.tracking)
-    finish_mlflow_sweep_run(rows, queue.record.plan, queue.tracking, options.write_pages, stop.exit_code is not None)
-    selected = [row for row in rows if row.path.name in queue.jobs]
-    with warn_on_error("--notify"):
-        send_notification(options.notify, sweep.spec.name, format_notification(sweep.spec.name, rows))
     is_finished = all(row.state in FINISHED_STATES for row in rows)
     comparison = None
     with warn_on_error("the comparison of the variants"):
         comparison = describe_sweep(sweep.spec.name, sweep.runs_dir, options.uri) if is_finished else None
+    is_interrupted = stop.exit_code is not None
+    finish_mlflow_sweep_run(rows, queue.record.plan, queue.tracking, options.write_pages, is_interrupted, comparison)
+    selected = [row for row in rows if row.path.name in queue.jobs]
+    with warn_on_error("--notify"):
+        send_notification(options.notify, sweep.spec.name, format_notification(sweep.spec.name, rows))
     with warn_on_error("the summary"):
         sweep_argument = get_sweep_cli_argument(sweep.spec)
         test = None if sweep.choices.confirms is None else sweep.choices.confirms.test

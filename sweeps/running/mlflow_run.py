@@ -1,11 +1,14 @@
 """Opens and finishes a sweep's run in MLflow, in the same way for Ray Tune, workers and `minrl sync`."""
 
+from __future__ import annotations
+
 import json
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from minrl.core.errors import DamagedError
 from minrl.core.nonfatal import warn_on_error
@@ -28,6 +31,9 @@ from minrl.sweeps.progress.mlflow_summary import (
     build_mlflow_summary,
 )
 from minrl.sweeps.progress.sweep_result import describe_sweep
+
+if TYPE_CHECKING:
+    from minrl.analysis.compare.brief import Brief
 
 RESULT_PAGE, REPORT_PAGE = "result.html", "report.html"
 # Writes both pages of the sweep in the first folder to the second. It is passed in, because it needs `dashboards`.
@@ -74,10 +80,12 @@ def finish_mlflow_sweep_run(
     tracking: MlflowTarget | None,
     write_pages: PageWriter | None = None,
     is_interrupted: bool = False,
+    result: Brief | None = None,
 ) -> None:
     """Ends the sweep's run with its results. Send the trials first.
 
     is_interrupted: the process should end quickly, so the run gets no verdict and no pages.
+    result: that of `describe_sweep`, if the caller has it.
     """
     if tracking is None or tracking.parent_run_id is None:
         return
@@ -86,7 +94,7 @@ def finish_mlflow_sweep_run(
     summary = None
     with warn_on_error("the summary for MLflow"):
         summary = build_mlflow_summary(
-            rows, plan, describe_sweep(sweep_dir.name, sweep_dir.parent) if has_results else None
+            rows, plan, (result or describe_sweep(sweep_dir.name, sweep_dir.parent)) if has_results else None
         )
         if write_pages is not None and has_results:
             pages = {RESULT_PAGE: "Main figure", REPORT_PAGE: "Report"}

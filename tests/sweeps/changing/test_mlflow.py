@@ -54,8 +54,8 @@ def finished(tmp_path, monkeypatch, initialised_database):
         for name in ("result.html", "report.html"):
             (folder / name).write_text("the report")
 
-    def finish_with_cheap_pages(rows, plan, tracking, _, is_interrupted):
-        finish_mlflow_sweep_run(rows, plan, tracking, write_pages, is_interrupted)
+    def finish_with_cheap_pages(rows, plan, tracking, _, *options):
+        finish_mlflow_sweep_run(rows, plan, tracking, write_pages, *options)
 
     monkeypatch.setattr("minrl.sweeps.running.ending.finish_mlflow_sweep_run", finish_with_cheap_pages)
     monkeypatch.setattr("minrl.sweeps.running.mlflow_run.describe_sweep", lambda *_: Brief("b is better"))
