@@ -174,7 +174,8 @@ def simulate_seed_forecasts(studies: int, first: int, paired: bool = True) -> pd
     for _ in range(studies):
         old = compare_final_scores(_draw_normal(rng, first), _draw_normal(rng, first), paired)
         advice = advise_on_difference(old, margin=FORECAST_EFFECT)
-        for forecast in advice.options if advice else ():
+        assert advice is not None
+        for forecast in advice.options:
             new = compare_final_scores(
                 _draw_normal(rng, forecast.seeds) + FORECAST_EFFECT, _draw_normal(rng, forecast.seeds), True
             )

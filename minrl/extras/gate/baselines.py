@@ -118,7 +118,7 @@ def _measure_luck(comparisons: Comparisons, variant: str, saved_keys: Sequence[s
         return dict(comparisons.runs.declared.luck.get(variant, {}))
     rivals, endpoints = comparisons.choices.by_variant[variant].rivals, comparisons.at_all_values().endpoints
     luck = {}
-    for name in (*ENDPOINTS, *saved_keys, *[BENCHMARK_MEAN] * bool(endpoints.benchmarks)):
+    for name in (*ENDPOINTS, *saved_keys, *([BENCHMARK_MEAN] if endpoints.benchmarks else [])):
         if name == BENCHMARK_MEAN or any(is_measured_by(key, [name]) for key in saved_keys):
             scores = measure_scores(endpoints.runs, name, endpoints.define(name))
             luck[name] = rivals.estimate_luck(scores)
