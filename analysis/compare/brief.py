@@ -169,19 +169,19 @@ def _choose_role(endpoint: str) -> ColumnRole:
 
 
 def build_brief(
-    comparisons: Comparisons, columns: Sequence[EndpointColumn], are_named: bool = False, hides_draft: bool = True
+    comparisons: Comparisons, columns: Sequence[EndpointColumn], are_named: bool = False, is_detailed: bool = False
 ) -> Brief:
     """Summarises the table `columns`. Each headline gets a table, and the usual other measures share one.
 
     Significant differences in further metrics get one line.
 
     are_named: the user has chosen the columns, so each gets a table.
-    hides_draft: files that allow several readings get only their open questions, and untested differences.
+    is_detailed: for one table of all columns. The answer names its endpoint, and a draft has columns, too.
     """
     main = [column for column in columns if column.is_headline] or [columns[0]]
     ranked = [result for column in main for result in column.ranked]
     requested_columns = columns[1:] if are_named else []
-    if hides_draft and drafts.list_open_questions([comparisons.runs], are_named):
+    if not is_detailed and drafts.list_open_questions([comparisons.runs], are_named):
         return _build_draft_brief(comparisons, [main[0], *requested_columns])
     shown = [*main, *requested_columns]
     obstacle = _find_blocked_comparison(_find_deciding_column(main)) if columns[0].is_headline else None
@@ -218,7 +218,7 @@ def build_brief(
     described += [describe_compared_column(comparisons, column, _choose_role(column.endpoint)) for column in others]
     remarks += _list_unanswered(comparisons, described, against)
     return Brief(
-        describe_answer(columns),
+        describe_answer(columns, names_endpoint=is_detailed),
         rows=describe_rows(comparisons.runs, comparisons.variants, main[0].ranked),
         columns=described,
         against=against,

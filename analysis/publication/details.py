@@ -54,7 +54,7 @@ def print_all_differences(
     differences = [ranked.difference for ranked in columns[0].ranked]
     against = differences[0].against
     has_no_contrasts = all(len(side) == 1 for difference in differences for side in difference.sides)
-    brief = build_brief(comparisons, columns, are_named, hides_draft=False)
+    brief = build_brief(comparisons, columns, are_named, is_detailed=True)
     has_benchmarks = (
         bool(comparisons.endpoints.benchmarks)
         and has_no_contrasts
@@ -194,7 +194,7 @@ def print_pair_details(comparisons: Comparisons, columns: Sequence[EndpointColum
     _print_table(build_endpoints_table(by_endpoint), markdown)
     console.print()
     remarks = [*describe_other_endpoints(by_endpoint), describe_equal_token_changes(comparisons, against)]
-    brief = build_brief(comparisons, columns, hides_draft=False)
+    brief = build_brief(comparisons, columns, is_detailed=True)
     _print_conclusion(brief, list(by_endpoint.values()), remarks, markdown)
     _print_lines(f"\n{format_contrast_legend(list(by_endpoint.values()))}", markdown, "dim")
     _print_omissions(comparisons, list(by_endpoint), markdown)

@@ -9,6 +9,7 @@ from minrl.analysis.compare.contrast import (
 )
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.footnotes import describe_test_methods
+from minrl.analysis.compare.notes import ComparisonNote
 from minrl.analysis.compare.percentage_points import choose_number_format
 from minrl.analysis.compare.result_table import describe_difference
 from minrl.analysis.figures.differences import choose_baseline
@@ -48,10 +49,16 @@ def contrast(session: DashboardSession, of: str, against: str | None = None, bud
         "of": of,
         "against": baseline,
         "sentence": summarize_contrast(by_endpoint),
-        "notes": [f"{note[0].upper()}{note[1:].removesuffix('.')}." for note in notes],
+        "notes": list(map(_make_sentence, notes)),
         "settings": [{"key": setting.key, "first": setting.first, "second": setting.second} for setting in settings],
         "rows": list(map(_build_difference_row, (first, *side, *others))),
     }
+
+
+def _make_sentence(note: str) -> str:
+    """The name of a variant keeps its case."""
+    text = note.capitalized if isinstance(note, ComparisonNote) else note[0].upper() + note[1:]
+    return f"{text.removesuffix('.')}."
 
 
 def _build_difference_row(difference: PairedDifference) -> dict[str, Any]:
