@@ -51,7 +51,7 @@ try {
 """
 # Bars get their names, and more than four curves get no bands, as in the dashboard. MLflow has no setting for either.
 _CHART_ADDITIONS = """<style>
-.scatterlayer:has(.trace:nth-child(9)) .js-fill { display: none; }
+.scatterlayer:has(> .trace:nth-child(5) .js-fill) .js-fill { display: none; } /* bands are the first traces */
 .minrl-name { font: 12px sans-serif; fill: white; stroke: #000000b0; stroke-width: 3px; paint-order: stroke; }
 </style>
 <script type="module">

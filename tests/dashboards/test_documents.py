@@ -195,7 +195,8 @@ def test_the_shown_sweep_file_plans_the_same_trials(tmp_path: Path, text: str) -
     trials = expand_to_trials(spec)
     evaluations = [NamedEvaluation(name, settings) for name, settings in spec.evaluations.items()]
     plan = build_plan(spec, trials, "") | {"settings": build_plan_settings(trials)}
-    file.write_text(_format_sweep_file(plan | {"evaluations": build_evaluations_entry(evaluations)}))
+    write_plan(tmp_path, plan | {"evaluations": build_evaluations_entry(evaluations)})
+    file.write_text(_format_sweep_file(read_plan(tmp_path)))
     restored = load_spec(file)
     assert [trial.config for trial in expand_to_trials(restored)] == [trial.config for trial in trials]
     assert (restored.evaluations, restored.search) == (spec.evaluations, spec.search)

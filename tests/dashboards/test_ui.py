@@ -217,5 +217,5 @@ def test_many_variants_are_readable_and_a_reload_brings_a_new_evaluation(
         client.log_metric(client.search_runs(["1"])[0].info.run_id, "held-out accuracy/svamp", 25)
         page.evaluate("location.hash = location.hash.replace('CHART', 'TABLE')")
         page.reload()
-        page.get_by_role("columnheader").filter(has_text="held-out accuracy/svamp").wait_for()
+        page.get_by_role("columnheader").filter(has_text="held-out accuracy/svamp").first.wait_for()
         page.close()

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.long
 
-# Each trial logs a step, and the next one when the test has written the file `go`.
+# Each trial logs its last step when the test has written the file `go`. Until then, only the first one is complete.
 SWEEP_FILE = """
 name: followed
 command: sh train.sh {gain} {seed} {dir}
@@ -30,8 +30,9 @@ concurrency: 1
 """
 TRAINER = """
 echo '{"step": 1, "eval/accuracy": 0.1}' >> "$3/log.jsonl"
+echo '{"step": 2, "eval/accuracy": 0.2}' >> "$3/log.jsonl"
 while [ ! -e go ]; do sleep 0.1; done
-echo "{\\"step\\": 2, \\"eval/accuracy\\": 0.$1$2}" >> "$3/log.jsonl"
+echo "{\\"step\\": 3, \\"eval/accuracy\\": 0.$1$2}" >> "$3/log.jsonl"
 """
 
 
@@ -43,7 +44,7 @@ def test_an_open_page_follows_a_sweep_under_ray_to_its_result(tmp_path: Path, br
             with serve(DashboardSession(["followed"], tmp_path / "runs")) as address, opened(browser) as page:
                 page.goto(address)  # before the sweep has a folder
                 page.locator(".board").get_by_text("1 running, 1 planned").wait_for()
-                page.wait_for_selector(".trial.running >> text=(10.0%)")
+                page.locator(".trial.running").get_by_text("(10.0%)").wait_for()
                 (tmp_path / "go").touch()
                 page.locator(".board").get_by_text("2 done").wait_for()
                 page.get_by_role("link", name="Result", exact=True).click()
