@@ -3,7 +3,7 @@
 import { breakable, h, table } from "./dom.js";
 
 /** `columns` are some of those in the document "summary". Variants that train for other steps come last. */
-export function measures({ rows, against, legend: untested }, columns) {
+export function measures({ rows, against, legend: notation }, columns) {
   if (!columns.length) return [];
   const withEffects = (column) => Object.values(column.cells).some((cell) => cell.text);
   const head = columns.flatMap((column) => [
@@ -14,5 +14,5 @@ export function measures({ rows, against, legend: untested }, columns) {
   const name = (row) => h("span", {}, breakable(row.name), row.length ? h("small", { title: row.length }, " (other length)") : "");
   const body = [...Map.groupBy(rows, (row) => row.length).values()].flat().map((row) => [name(row), ...cells(row)]);
   const legend = columns.some(withEffects) ? `Each mean is followed by its difference from ${rows.find((row) => row.variant === against)?.name ?? against}.` : "";
-  return [table(["variant", ...head], body, head.map((_, at) => at + 1)), h("p", { class: "key faint" }, legend, columns.some((column) => column.role === "side") ? ` ${untested}` : "")];
+  return [table(["variant", ...head], body, head.map((_, at) => at + 1)), h("p", { class: "key faint" }, legend, columns.some((column) => column.role !== "other") ? ` ${notation}` : "")];
 }
