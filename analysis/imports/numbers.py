@@ -21,6 +21,7 @@ _THOUSANDS = re.compile(r"[-+]?[1-9]\d{0,2}(?:,\d{3})+(?:\.\d+)?")
 _SPREAD = re.compile(
     r"(?<=[\d%])\s*(\(\s*)?(±|\+\s*/?\s*-|\$?\\pm\$?)\s*[\d.,]+(e[-+]?\d+)?\s*(?P<percent>%)?\s*\)?\s*$", re.I
 )
+_SEED = re.compile(r"\s*[^\d\s-]*[-_= ]?(\d{1,18})(?:\.0+)?\s*")
 _GROUPED = re.compile(r"[-+]?[1-9]\d{0,2}(?:[.,\s'\u2019]\d{3})+")
 
 
@@ -63,6 +64,11 @@ def is_number(text: str) -> bool:
     except ValueError:
         return False
     return True
+
+
+def parse_seed(text: str) -> int | None:
+    """The number in ``3``, ``3.0`` or ``seed_3``; None for other texts."""
+    return int(match[1]) if (match := _SEED.fullmatch(text)) else None
 
 
 def strip_spread(cell: Any) -> Any:

@@ -1,40 +1,29 @@
-"""Reads files by their study file, or else by detection. A detected reading that is in doubt becomes a draft."""
+"""Reads files by their study file, or else by one that detection proposes. A proposal in doubt gives a draft."""
 
 import os
 import shlex
-from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-import numpy as np
-
 from minrl.analysis.imports import FileProgress
 from minrl.analysis.imports.detection.detect import detect_study
-from minrl.analysis.imports.detection.proposal import (
-    StudyFileDict,
-    format_draft_yaml,
-    format_study_yaml,
-    list_proposed_metrics,
-    propose_study_file,
-)
-from minrl.analysis.imports.detection.report import list_main_metric_keys
+from minrl.analysis.imports.detection.proposal import format_draft_yaml, format_study_yaml
+from minrl.analysis.imports.detection.sources import find_common_folder
 from minrl.analysis.imports.formats.sheet import format_relative_path
-from minrl.analysis.imports.study import ImportedStudy, ImportResult
+from minrl.analysis.imports.study import ImportResult
 from minrl.analysis.imports.study_file.description import (
     STUDY_FILE_NAME,
     find_study_file,
     list_nested_study_files,
     load_study_files,
-    parse_study_file,
 )
-from minrl.analysis.imports.study_file.study import read_described_study
+from minrl.analysis.imports.study_file.study import read_study_file
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core.addresses import redact_credentials
 from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path, write_atomically
 from minrl.core.terminal import escape_unprintable
-from minrl.core.values import pluralize
 from minrl.records.imported import StoredDoubt, StoredDraft
 
 
@@ -51,13 +40,13 @@ def read_or_detect_study(
                 f"{redact_credentials(other)} is not part of {study_files[0]}: add it there under sources, or leave "
                 "it out"
             )
-        return read_described_study(load_study_files(study_files, options), name, progress)
+        return read_study_file(load_study_files(study_files, options), name, progress)
     unused = list(dict.fromkeys(filter(None, map(_check_unused_study_file, sources))))
     detected = detect_study(sources, options, name, command, progress)
     detected = replace(detected, warnings=[*unused, *detected.warnings])
     if not detected.doubts or options.accept_draft:
         return detected
-    content = propose_study_file(detected, detected.root)
+    content = detected.description
     arguments = shlex.join([*map(redact_credentials, sources), *options.arguments()])
     doubts = [
         StoredDoubt(
@@ -97,75 +86,21 @@ def write_detected_study_file(
 ) -> tuple[Path, list[str]]:
     """Saves how minrl reads these files as a study file, by default in their folder. Returns it, and lines to show.
 
-    Raises `ConfigError` if the files form no study, if the study file would not load, and if the study file exists and
-    `force` is not set.
+    Raises `ConfigError` if the files form no study, and if the study file exists and `force` is not set.
     """
-    detected = detect_study(sources, options, "study", "describe")
     if out is None:
-        target = Path(format_relative_path(detected.root / STUDY_FILE_NAME))
-    elif out.is_dir():
-        target = out / STUDY_FILE_NAME
+        target = Path(format_relative_path(find_common_folder(sources) / STUDY_FILE_NAME))
     else:
-        target = out
+        target = out / STUDY_FILE_NAME if out.is_dir() else out
     if target.suffix not in (".yaml", ".yml") or (target.exists() and not force):
         cause = "exists: edit it, or give --force to replace it" if target.exists() else "must end in .yaml"
         raise ConfigError(f"{target} {cause}")
-    if not (content := propose_study_file(detected, Path(os.path.abspath(target.parent)))):
+    detected = detect_study(sources, options, "study", "describe", folder=Path(os.path.abspath(target.parent)))
+    if not detected.description:
         raise ConfigError("a study file names only files: use `minrl import` for a server")
-    described = _read_proposal(content, target)
-    comments = [escape_unprintable(doubt.question) for doubt in detected.doubts]
-    command = f"`minrl compare {shlex.quote(str(target))}`"
-    if _has_same_results(detected, described):
-        left_out = _describe_omitted_metrics(detected, described)
-        message = f"It gives the same results as minrl's own reading. {left_out}Check it, then run {command}."
-    else:
-        comments.append("Check this file: its results differ from those of minrl's own reading.")
-        message = (
-            f"Its results differ from those of minrl's own reading. {described.lines[0]} Edit it, then run {command}."
-        )
-    text = "".join(f"# {comment}\n" for comment in comments) + format_study_yaml(content)
+    comments = "".join(f"# {escape_unprintable(doubt.question)}\n" for doubt in detected.doubts)
+    text = comments + format_study_yaml(detected.description)
     write_atomically(target, text)
+    advice = "Answer its questions by editing it" if comments else "Check it"
+    message = f"minrl reads your files in this way. {advice}, then run `minrl compare {shlex.quote(str(target))}`."
     return target, [*text.splitlines(), "", f"Saved as {target}. {message}"]
-
-
-def _read_proposal(content: StudyFileDict, target: Path) -> ImportResult:
-    """Raises `ConfigError` if this content of `target` would not load."""
-    try:
-        return read_described_study(parse_study_file(content, target), "study")
-    except ConfigError as error:
-        cause = str(error).removeprefix(f"{target}: ")
-        raise ConfigError(
-            f"{target} was not saved, because it would not load: {cause}. Write this study file yourself"
-        ) from error
-
-
-def _has_same_results(detected: ImportResult, described: ImportResult) -> bool:
-    expected = _collect_main_curves(detected.study, list_proposed_metrics(detected))
-    return _curves_match(expected, _collect_main_curves(described.study, list_main_metric_keys(described.study)))
-
-
-def _describe_omitted_metrics(detected: ImportResult, described: ImportResult) -> str:
-    """A sentence on the metrics that detection reads and the study file does not; "" if there are none."""
-    detected_keys, described_keys = (
-        {key for cell in result.study.cells for key in cell.run.metrics} for result in (detected, described)
-    )
-    missing = detected_keys - described_keys - set(list_proposed_metrics(detected))
-    if not missing:
-        return ""
-    return f"It leaves out {pluralize(len(missing), 'other metric')}: add those that you need under `metrics`. "
-
-
-def _collect_main_curves(study: ImportedStudy, main: Sequence[str]) -> dict[str, list[list[float]]]:
-    """For each variant, all values of the main metrics: a list for each run and metric, sorted."""
-    by_variant: dict[str, list[list[float]]] = defaultdict(list)
-    for cell in study.cells:
-        by_variant[cell.variant] += [cell.run.metrics[key][1].tolist() for key in main if key in cell.run.metrics]
-    return {variant: sorted(curves) for variant, curves in by_variant.items() if curves}
-
-
-def _curves_match(first: Mapping[str, list[list[float]]], second: Mapping[str, list[list[float]]]) -> bool:
-    return first.keys() == second.keys() and all(
-        list(map(len, first[name])) == list(map(len, second[name]))
-        and np.allclose(np.concatenate(first[name]), np.concatenate(second[name]))
-        for name in first
-    )

@@ -7,9 +7,11 @@ from functools import cached_property
 
 import numpy as np
 import numpy.typing as npt
+import pandas as pd
 import pyarrow as pa
 
 from minrl.analysis.imports import StepSeries
+from minrl.analysis.imports.groups import split_indices_by_group
 from minrl.analysis.runs.problems import (
     PROBLEMS_SCHEMA,
     matches_logged_value,
@@ -56,6 +58,16 @@ ScoresByStep = Mapping[int | None, LoggedProblemScores]  # None: a final result 
 def is_problem_text(name: str) -> bool:
     """Whether a cell holds the text of a problem, and not its id."""
     return " " in name or len(name) > _MAX_ID_CHARS
+
+
+def average_problems(steps: Ints, problems: ProblemIds, values: Floats) -> tuple[StepSeries, ScoresByStep]:
+    """For each step, the mean over problems, and each problem's score: the mean over its responses."""
+    by_step: dict[int | None, LoggedProblemScores] = {}
+    for rows in split_indices_by_group(steps):
+        codes, ids = pd.factorize(problems[rows])
+        responses = np.bincount(codes)
+        by_step[int(steps[rows[0]])] = LoggedProblemScores(ids, np.bincount(codes, values[rows]) / responses, responses)
+    return (np.array(list(by_step), np.int64), np.array([scores.mean for scores in by_step.values()])), by_step
 
 
 def select_scores_matching_means(

@@ -4,14 +4,14 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from pathlib import Path
+from typing import Any
 
 import numpy as np
 import pandas as pd
 import pyarrow as pa
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.pieces import FileFamily, ImportDoubt
+from minrl.analysis.imports.pieces import ImportDoubt
 from minrl.analysis.imports.scores import LoggedProblemScores, build_problems_table
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.runs.frames import build_metric_table, build_run_table
@@ -152,12 +152,11 @@ class ImportResult:
 
     lines: a few lines for the user: runs, variants, seeds, steps, the headline, skipped files and other readings.
     warnings: about this import. Those that apply to every result are in the study's metadata.
-    doubts, families, root: of a detected reading, its open questions, the files that it uses, and their folder.
+    doubts, description: after detection, its open questions, and the study file that was read; none for a server.
     """
 
     study: ImportedStudy
     lines: Sequence[str]
     warnings: Sequence[str]
     doubts: Sequence[ImportDoubt] = ()
-    families: Sequence[FileFamily] = ()
-    root: Path = Path()
+    description: Mapping[str, Any] = field(default_factory=dict)

@@ -1,9 +1,11 @@
 """Shows the result of an import in the terminal: variants and seeds, and the names of metrics."""
 
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 
 from minrl.analysis.imports.groups import group_into_lists
 from minrl.analysis.imports.study import ImportedStudy, StudyCell
+from minrl.analysis.measures.headlines import choose_headline_endpoints, is_measured_by
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.terminal import escape_unprintable
 from minrl.core.text_table import TextTable
@@ -85,3 +87,43 @@ def _describe_last_steps(cells: Sequence[StudyCell]) -> str:
     if ends in ([], [1]):
         return "final results"
     return f"last step {ends[0]}" if len(ends) == 1 else f"last steps {ends[0]} to {ends[-1]}"
+
+
+def describe_main_metric(study: ImportedStudy) -> str:
+    """Names the main result, by the names that its metrics have in the files."""
+    metadata = study.metadata
+    base = f"; untrained model: {metadata['base']}" if "base" in metadata else ""
+    copied = {
+        f"{metric} in {key.removeprefix('accuracy.')}": None
+        for cell in study.cells
+        for key, metric in cell.run.settings.items()
+        if key.startswith("accuracy.")
+    }
+    origin = f"; accuracy is {join_truncated(list(copied), 8)}" if copied else ""
+    if "benchmarks" in metadata:
+        logged_names = {minrl_name: name for name, minrl_name in study.names.items()}
+        first = next(iter(metadata["benchmarks"].values()))
+        example = (
+            "" if (name := logged_names.get(first, first)) in metadata["benchmarks"] else f" (metrics such as {name})"
+        )
+        return f"headline: the mean over {join_truncated(list(metadata['benchmarks']), 8)}{example}{origin}{base}"
+    main_keys = list_main_metric_keys(study)
+    if not any(key.endswith("accuracy") for key in main_keys):
+        origin = ""
+    return f"headline: {join_truncated(main_keys, 3) or 'none is known to be an accuracy or a reward'}{origin}{base}"
+
+
+def list_main_metric_keys(study: ImportedStudy) -> list[str]:
+    """The metrics of the main result, by the names in the files. Only the last values are needed to choose them."""
+    if parts := study.metadata.get("benchmarks"):
+        logged_names = {minrl_name: name for name, minrl_name in study.names.items()}
+        return [logged_names.get(key, key) for key in parts.values()]
+    last_values = [
+        {key: (steps[-1:], values[-1:]) for key, (steps, values) in cell.run.metrics.items()} for cell in study.cells
+    ]
+    cells = [
+        replace(cell, run=replace(cell.run, metrics=last)) for cell, last in zip(study.cells, last_values, strict=True)
+    ]
+    main_metrics = choose_headline_endpoints(replace(study, cells=cells).runs())
+    logged = dict.fromkeys(key for last in last_values for key in last)
+    return [key for key in logged if is_measured_by(study.names.get(key, key), main_metrics)]

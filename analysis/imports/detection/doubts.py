@@ -1,19 +1,19 @@
 """Collects the open questions about a reading, each of which makes the study a draft."""
 
-import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 
 import numpy as np
 
 from minrl.analysis.imports.detection.families import FamilySelection
-from minrl.analysis.imports.detection.report import list_main_metric_keys
+from minrl.analysis.imports.detection.name_doubts import check_variant_names, check_variant_words
+from minrl.analysis.imports.detection.parts import GENERIC_KINDS, FileFamily, FilePart
 from minrl.analysis.imports.detection.sources import SourceContents
-from minrl.analysis.imports.detection.tables import NoNumbersError
-from minrl.analysis.imports.formats.sheet import format_relative_path
+from minrl.analysis.imports.formats.sheet import NoNumbersError, format_relative_path
 from minrl.analysis.imports.groups import common_prefix_length, group_into_lists, group_into_sets
-from minrl.analysis.imports.pieces import GENERIC_KINDS, FileFamily, FilePart, ImportDoubt
+from minrl.analysis.imports.pieces import ImportDoubt
 from minrl.analysis.imports.scores import equal_up_to_rounding
 from minrl.analysis.imports.study import ImportedStudy, StudyCell
+from minrl.analysis.imports.summary import list_main_metric_keys
 from minrl.analysis.measures.headlines import may_be_same_result
 from minrl.analysis.measures.name_words import (
     HELD_OUT_WORDS,
@@ -24,12 +24,13 @@ from minrl.analysis.measures.name_words import (
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core.values import join_truncated
 
-_WORD_SEPARATOR = re.compile(r"[_/ ]+|(?<!\de)-")
-_MAX_SINGLE_RUN_VARIANTS = 20  # variants with one run each; few studies train as many methods
-
 
 def collect_detection_doubts(
-    study: ImportedStudy, contents: SourceContents, selection: FamilySelection, options: ReadOptions
+    study: ImportedStudy,
+    contents: SourceContents,
+    selection: FamilySelection,
+    options: ReadOptions,
+    guessed_axes: Sequence[str],
 ) -> list[ImportDoubt]:
     """All open questions, first those that came up while the files were read. Options answer some in advance."""
     main, doubts = selection.used[0], list[ImportDoubt]()
@@ -43,7 +44,7 @@ def collect_detection_doubts(
         doubts += _check_resumed_logs(study)
     if not options.metrics:
         doubts += _check_main_metric(study, main)
-    for axis in study.metadata.get("guessed_axes", ()):
+    for axis in guessed_axes:
         question = f"each run has results for several values of {axis}. Does one count (--at), or their mean (--axis)?"
         doubts.append(ImportDoubt(question, axis=axis))
     return list(dict.fromkeys(doubts))
@@ -77,49 +78,11 @@ def _check_variant_names(study: ImportedStudy, main: FileFamily) -> Iterator[Imp
         columns = sorted(key for key in main.metrics if is_method_name(key) and "loss" not in key.lower())
         if len(columns) > 1 and len(main.variants) == 1:
             yield ImportDoubt(f"are {join_truncated(columns, 3)} metrics of one run, or variants (--variant columns)?")
-    if all({"variant", "seed"} <= part.study_keys.keys() for part in main.parts):
-        return
     references = {cell.variant for cell in study.cells if cell.is_reference}
-    seeds = group_into_sets((piece.variant, piece.seed) for piece in main.pieces if piece.variant not in references)
-    if mixed := tuple(name for name, numbers in seeds.items() if None in numbers and len(numbers) > 1):
-        yield ImportDoubt(f"one result of {mixed[0]} has no seed. Is it another run, or a summary?", mixed)
-    if nested := tuple(name for name in seeds if name.rpartition("/")[0] in seeds):
-        yield ImportDoubt(f"{nested[0]} is in the folder of another run. Is it a variant, too?", nested)
-    if len(seeds) > _MAX_SINGLE_RUN_VARIANTS and all(len(numbers) == 1 for numbers in seeds.values()):
-        yield ImportDoubt(
-            f"are there {len(seeds)} variants with one run each, or do their names include seeds or steps?"
-        )
-    elif doubt := _find_names_of_one_variant(seeds):
-        yield doubt
-
-
-def _find_names_of_one_variant(seeds: Mapping[str, set[int | None]]) -> ImportDoubt | None:
-    """Asks about names that differ in one word, if this is a bare number, or if their seeds complement each other."""
-    words_by_form = group_into_lists(pair for name in sorted(seeds) for pair in _iter_name_forms(name))
-    complementary = []
-    for form, named in words_by_form.items():
-        names = tuple(name for name, _ in named)
-        words = join_truncated([word for _, word in named if word], 4)
-        recorded = [seed for name in names for seed in seeds[name]]
-        if len(names) > 1 and set(recorded) == {None} and all(word.isdecimal() for _, word in named):
-            question = f"are {words} in the names parts of the variants, or seeds or steps?"
-            return ImportDoubt(f"{question} State it with --pattern.", names)
-        if form and len(names) > 1 and None not in recorded and len(set(recorded)) == len(recorded):
-            complementary.append((words, names))
-    if len(complementary) > 1:
-        words, _ = complementary[0]
-        question = f"without {words} in their names, the runs are fewer variants with more seeds."
-        affected = tuple(dict.fromkeys(name for _, names in complementary for name in names))
-        return ImportDoubt(f"{question} Are these the variants? State it with --pattern.", affected)
-    return None
-
-
-def _iter_name_forms(name: str) -> Iterator[tuple[tuple[str, ...], tuple[str, str]]]:
-    """For each word of a name, the other words, and the name with this word. The first form leaves out no word."""
-    words = _WORD_SEPARATOR.split(name)
-    yield tuple(words), (name, "")
-    for index, word in enumerate(words):
-        yield (*words[:index], *words[index + 1 :]), (name, word)
+    pieces = [piece for piece in main.pieces if piece.variant not in references]
+    yield from check_variant_words(pieces)
+    if not all({"variant", "seed"} <= part.roles.keys() for part in main.parts):
+        yield from check_variant_names(pieces)
 
 
 def _check_resumed_logs(study: ImportedStudy) -> Iterator[ImportDoubt]:

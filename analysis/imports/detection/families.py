@@ -6,30 +6,26 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 
 from minrl.analysis.imports.detection.labelling import label_family
+from minrl.analysis.imports.detection.parts import GENERIC_KINDS, FileFamily, FilePart, FoundPiece
 from minrl.analysis.imports.detection.sources import SourceContents
-from minrl.analysis.imports.formats import inspect_ai, lighteval, lm_eval
+from minrl.analysis.imports.formats import EVALUATION_KINDS
 from minrl.analysis.imports.formats.sheet import SkipReason
 from minrl.analysis.imports.groups import group_into_lists, group_into_sets
-from minrl.analysis.imports.pieces import GENERIC_KINDS, FileFamily, FilePart, ImportDoubt, RunPiece
+from minrl.analysis.imports.pieces import ImportDoubt
 from minrl.analysis.imports.scores import equal_up_to_rounding
+from minrl.analysis.imports.study_file.auto_names import has_several_benchmarks
 from minrl.analysis.measures.name_words import get_metric_priority, is_result_metric
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core.errors import ConfigError
 from minrl.core.values import join_truncated
 
-_EVALUATION_TOOLS = (lm_eval.FORMAT.kind, lighteval.FORMAT.kind, inspect_ai.FORMAT.kind)
-
 
 @dataclass
 class FamilySelection:
-    """The families that form the study (`used`, the main one first), and the others with a reason (`left_out`).
-
-    only_benchmark: the benchmark of the evaluations, if all have the same. The names of metrics then lack it.
-    """
+    """The families that form the study (`used`, the main one first), and the others with a reason (`left_out`)."""
 
     used: list[FileFamily]
     left_out: list[tuple[FileFamily, str]] = field(default_factory=list)
-    only_benchmark: str = ""
 
 
 def select_file_families(contents: SourceContents, options: ReadOptions) -> FamilySelection:
@@ -54,7 +50,7 @@ def select_file_families(contents: SourceContents, options: ReadOptions) -> Fami
             selection.left_out.append((family, reason))
         else:
             selection.used.append(family)
-    _drop_single_benchmark_labels(selection)
+    _ask_about_different_tasks(selection)
     return selection
 
 
@@ -129,11 +125,14 @@ def _align_family_to_study(family: FileFamily, used: Sequence[FileFamily]) -> st
         return "other settings"
     if any(_contradict(piece, other) for piece in aligned for other in by_run[piece.run_key]):
         return "other values"
-    family.pieces = aligned
+    family.pieces = [
+        replace(piece, is_numbered=by_run[piece.run_key][0].is_numbered) if by_run[piece.run_key] else piece
+        for piece in aligned
+    ]
     return None
 
 
-def _contradict(first: RunPiece, second: RunPiece) -> bool:
+def _contradict(first: FoundPiece, second: FoundPiece) -> bool:
     """Whether both have the same metric, and nothing shows that they mean the same by it."""
     if first.benchmark and second.benchmark and first.benchmark != second.benchmark:
         return False
@@ -150,20 +149,13 @@ def _contradict(first: RunPiece, second: RunPiece) -> bool:
     return False
 
 
-def _drop_single_benchmark_labels(selection: FamilySelection) -> None:
-    """Clears the benchmarks unless a run has several. A dataset that differs between runs is then a setting."""
-    pieces = [(index, piece) for index, family in enumerate(selection.used) for piece in family.pieces]
-    by_run = group_into_sets((piece.run_key, piece.benchmark) for _, piece in pieces if piece.benchmark)
-    by_family = group_into_sets(((index, piece.run_key), piece.benchmark) for index, piece in pieces)
-    if any(len(benchmarks) > 1 for benchmarks in (*by_run.values(), *by_family.values())):
+def _ask_about_different_tasks(selection: FamilySelection) -> None:
+    """Asks if each run has one evaluation, and these name different benchmarks."""
+    if has_several_benchmarks([piece for family in selection.used for piece in family.pieces]):
         return
     for family in selection.used:
-        is_from_tool = family.parts[0].kind in _EVALUATION_TOOLS
-        evaluations = [piece for piece in family.pieces if piece.problems or is_from_tool]
-        sets = {piece.benchmark or "none": piece.variant for piece in evaluations}
-        if len(sets) == 1:
-            selection.only_benchmark = selection.only_benchmark or evaluations[0].benchmark
+        is_from_tool = family.parts[0].kind in EVALUATION_KINDS
+        sets = {piece.benchmark or "none": piece.variant for piece in family.pieces if piece.problems or is_from_tool}
         if len(sets) > 1:
             tasks = join_truncated([f"{variant}: {name}" for name, variant in sets.items()], 3, "; ")
             family.doubts.append(ImportDoubt(f"the files name different tasks ({tasks}). Are the problems the same?"))
-        family.pieces = [replace(piece, benchmark="") for piece in family.pieces]

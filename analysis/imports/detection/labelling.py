@@ -7,24 +7,25 @@ from itertools import product
 from pathlib import Path
 
 from minrl.analysis.imports import LoggedRun
+from minrl.analysis.imports.detection.name_doubts import check_labels
 from minrl.analysis.imports.detection.names import (
     KEEP_NAMES_OPTION,
-    SEED,
     ParsedRunName,
     parse_names_with_pattern,
     parse_run_names,
 )
+from minrl.analysis.imports.detection.parts import FileFamily, FilePart, FoundPiece
 from minrl.analysis.imports.detection.roles import RUN_NAME_COLUMNS
-from minrl.analysis.imports.detection.tables import RUN_PER_COLUMN, parse_seed
+from minrl.analysis.imports.detection.tables import RUN_PER_COLUMN
 from minrl.analysis.imports.groups import group_into_lists, group_into_sets
 from minrl.analysis.imports.labels import to_unreserved_axis_name
-from minrl.analysis.imports.pieces import FileFamily, FilePart, ImportDoubt, ImportNote, RunPiece
+from minrl.analysis.imports.numbers import parse_seed
+from minrl.analysis.imports.pieces import ImportDoubt, ImportNote
 from minrl.analysis.imports.scores import metrics_conflict
 from minrl.analysis.measures.name_words import SEED_COLUMNS, SETTING_NAME, VARIANT_COLUMNS, join_with_slashes
 from minrl.analysis.measures.variant_names import sanitize_label
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core.errors import ConfigError
-from minrl.core.values import join_truncated
 
 _FILE_SUFFIXES = re.compile(
     r"(\.(csv|tsv|parquet|jsonl?|ndjson|xlsx?|arrow|feather|md|markdown|log|txt|out|eval|gz))+$", re.I
@@ -33,13 +34,14 @@ _FILE_SUFFIXES = re.compile(
 
 def label_family(parts: Sequence[FilePart], root: Path, options: ReadOptions) -> FileFamily:
     """Builds a family with variants, seeds and axes. Raises `ConfigError` if only some pieces fit an option."""
-    family = FileFamily(parts, [replace(piece, file=part.file) for part in parts for piece in part.pieces])
+    family = FileFamily(parts, [piece for part in parts for piece in part.pieces])
     paths = _parse_names(family, [_split_path(part, root) for part in parts for _ in part.pieces], options, True)
     names = _parse_names(family, list(map(_split_logged_name, family.pieces)), options, False)
     has_one_seed = options.seed is None and len({piece.seed for piece in family.pieces}) == 1
     for index, (piece, name, path) in enumerate(zip(family.pieces, names, paths, strict=True)):
         family.pieces[index] = _apply_names(piece, name, path, root, has_one_seed)
-    _check_short_seeds(family, options)
+    if options.pattern is None:
+        family.doubts += check_labels(family.pieces)
     _apply_settings(family, options)
     _apply_axes(family, options)
     if not options.newest:
@@ -57,7 +59,7 @@ def _split_path(part: FilePart, root: Path) -> tuple[str, ...]:
     return *folders, _FILE_SUFFIXES.sub("", name)
 
 
-def _split_logged_name(piece: RunPiece) -> tuple[str, ...]:
+def _split_logged_name(piece: FoundPiece) -> tuple[str, ...]:
     """The name in the content. A variant next to a seed stays as it is written."""
     if piece.run.name:
         return tuple(piece.run.name.split("/"))
@@ -78,7 +80,9 @@ def _parse_names(
     return [by_key.get(key) or ParsedRunName([]) for key in keys]
 
 
-def _apply_names(piece: RunPiece, name: ParsedRunName, path: ParsedRunName, root: Path, has_one_seed: bool) -> RunPiece:
+def _apply_names(
+    piece: FoundPiece, name: ParsedRunName, path: ParsedRunName, root: Path, has_one_seed: bool
+) -> FoundPiece:
     """Fills in what the columns have left open, from the name in the content, or else from the path.
 
     has_one_seed: all files have the same seed in a column, such as that of the evaluation. Names then come first.
@@ -98,18 +102,9 @@ def _apply_names(piece: RunPiece, name: ParsedRunName, path: ParsedRunName, root
         step=None if piece.has_steps else step,
         split=piece.split or name.split or path.split,
         benchmark=piece.benchmark or name.benchmark or path.benchmark,
+        condition=name.condition or path.condition,
         label=label,
     )
-
-
-def _check_short_seeds(family: FileFamily, options: ReadOptions) -> None:
-    """Asks about names such as ``grpo_s100`` of results without a curve, because the number may be a step."""
-    if options.pattern or any(piece.run.has_curves or SEED.search(piece.label) for piece in family.pieces):
-        return
-    seeds = sorted({piece.seed for piece in family.pieces if piece.seed and f"s{piece.seed}" in piece.label})
-    if len(seeds) > 1 and all(seed % 5 == 0 for seed in seeds):
-        examples = join_truncated([f"s{seed}" for seed in seeds], 4)
-        family.doubts.append(ImportDoubt(f"are {examples} in the names seeds, or steps? State it with --pattern."))
 
 
 def _apply_settings(family: FileFamily, options: ReadOptions) -> None:
@@ -239,7 +234,7 @@ def _separate_equal_names(family: FileFamily, paths: Sequence[ParsedRunName]) ->
         family.doubts.append(ImportDoubt(f"{question} Are they repeats, or does only the last one count (--newest)?"))
 
 
-def _find_rival_runs(pieces: Sequence[RunPiece]) -> list[list[int]]:
+def _find_rival_runs(pieces: Sequence[FoundPiece]) -> list[list[int]]:
     """Groups the indices of pieces that have different values for the same run and steps, up to the same last step."""
     slots = group_into_lists(((piece.slot, piece.run.last_step), index) for index, piece in enumerate(pieces))
     return [

@@ -23,9 +23,21 @@ from minrl.core.errors import ConfigError
 
 _SEPARATORS = "-_./,: "
 TIMESTAMP = re.compile(r"(?<!\d)20\d\d-?[01]\d-?[0-3]\d(?:[-_T. ]?\d\d[-_:.]?\d\d(?:[-_:.]?\d\d(?:\.\d+)?)?)?(?!\d)")
+# A number that its name calls a seed or a step is no date.
+_NOT_AFTER = "".join(f"(?<!{start})(?<!{start}[-_=: ])" for start in ("seed", "step", rf"{WORD_START}s"))
+_START_TIME = re.compile(_NOT_AFTER + TIMESTAMP.pattern, re.IGNORECASE)
 _NUMBER = r"[-_=: ]?(\d{1,18})(?!\.\d)" + WORD_END
+# How a model was evaluated. A log of training may also have the second kind as its settings.
+_SHOTS = r"(?:\d+|zero|one|two|three|four|five|eight|few)[-_ ]?shots?|(?:n|num)?_?(?:few)?shots?[-_=]?\d+|fs\d+"
+_SAMPLING = (
+    r"greedy|sampled|(?:temp|temperature|top[-_]?[pk])[-_=]?\d+(?:[._p]\d+)?|t=?\d[.p]\d+|(?:no[-_]?)?(?:cot|think|thinking)"
+    r"|(?:maj|pass|avg|mean|bon|best[-_]?of)(?:@|_at_|[-_])?\d+|max[-_]?(?:new[-_]?)?(?:len|length|tokens|gen)[-_=]?\d+k?"
+    r"|(?:no[-_]?)?chat[-_]?template"
+)
+SHOTS = re.compile(f"{WORD_START}(?:{_SHOTS}){WORD_END}", re.IGNORECASE)
+CONDITION = re.compile(f"{WORD_START}(?:{_SHOTS}|{_SAMPLING}){WORD_END}", re.IGNORECASE)
 SEED = re.compile(WORD_START + "seed" + _NUMBER, re.IGNORECASE)
-_SHORT_SEED = re.compile(WORD_START + "s" + _NUMBER, re.IGNORECASE)
+SHORT_SEED = re.compile(WORD_START + "s" + _NUMBER, re.IGNORECASE)
 _REPEAT = re.compile(WORD_START + r"(?:run|rep|repeat|trial)[-_ ]?(\d{1,3})$", re.IGNORECASE)
 _STEP = re.compile(WORD_START + r"(?:(?:global[-_]?)?step|checkpoint|ckpt|iter(?:ation)?)" + _NUMBER, re.IGNORECASE)
 _GENERIC = rf"(?:{'|'.join(sorted(GENERIC_WORDS, key=len, reverse=True))})"
@@ -48,6 +60,7 @@ class ParsedRunName:
     step: int | None = None
     split: str = ""
     benchmark: str = ""
+    condition: str = ""
     is_numbered: bool = False
     raw: tuple[str, ...] = field(init=False)
 
@@ -78,8 +91,8 @@ class ParsedRunName:
 def parse_run_names(names: Sequence[ParsedRunName], has_steps: bool, are_paths: bool) -> None:
     """Leaves only the variant in the parts of each name. has_steps: the runs have curves, so names have no step."""
     for name in names:
-        name.pop_match(TIMESTAMP)
-        if (seed := name.pop_match(SEED, "-") or name.pop_match(_SHORT_SEED, "-")) is not None:
+        name.pop_match(_START_TIME)
+        if (seed := name.pop_match(SEED, "-") or name.pop_match(SHORT_SEED, "-")) is not None:
             name.seed = int(seed)
         if not has_steps and (step := name.pop_match(_STEP)) is not None:
             name.step = int(step)
@@ -89,6 +102,7 @@ def parse_run_names(names: Sequence[ParsedRunName], has_steps: bool, are_paths: 
                 name.pop_match(_FINAL)
     if not has_steps:
         _extract_benchmarks(names)
+    _extract_conditions(names, SHOTS if has_steps else CONDITION)
     if are_paths:
         _strip_generic_words(names)
     _extract_repeats(names)
@@ -141,6 +155,16 @@ def _extract_benchmarks(names: Sequence[ParsedRunName]) -> None:
             name.parts, name.benchmark = copy.parts, copy.benchmark
 
 
+def _extract_conditions(names: Sequence[ParsedRunName], pattern: re.Pattern[str]) -> None:
+    """Moves words such as ``5shot`` out of the names if all have one, and a run then has several."""
+    copies = [ParsedRunName(list(name.parts)) for name in names]
+    conditions = [copy.pop_match(pattern) or "" for copy in copies]
+    by_run = group_into_sets(zip((copy.text for copy in copies), conditions, strict=True))
+    if all(conditions) and len(by_run) > 1 and any(len(found) > 1 for found in by_run.values()):
+        for name, copy, condition in zip(names, copies, conditions, strict=True):
+            name.parts, name.condition = copy.parts, condition
+
+
 def _strip_shared_path_parts(names: Sequence[ParsedRunName]) -> None:
     """Removes folders and files that all names have in common."""
     for name in names:
@@ -155,7 +179,8 @@ def _strip_shared_path_parts(names: Sequence[ParsedRunName]) -> None:
 # --- --pattern --------------------------------------------------------------------------------------------------------
 
 
-_FIELD_REGEXES = {"variant": r".+?", "seed": r"\d+", "step": r"\d+", "benchmark": r"[^/]+?", "split": r"[^/]+?"}
+_FIELD_REGEXES = {"variant": r".+?", "seed": r"\d+", "step": r"\d+"}
+_FIELD_REGEXES |= dict.fromkeys(("benchmark", "split", "condition"), r"[^/]+?")
 
 
 def parse_names_with_pattern(names: Sequence[ParsedRunName], pattern: str) -> bool:
@@ -183,7 +208,7 @@ def parse_names_with_pattern(names: Sequence[ParsedRunName], pattern: str) -> bo
         name.parts = [values.get("variant") or ""]
         name.seed = int(values["seed"]) if "seed" in values else name.seed
         name.step = int(values["step"]) if "step" in values else name.step
-        name.split = values.get("split", "")
+        name.split, name.condition = values.get("split", ""), values.get("condition", "")
         name.benchmark = values.get("benchmark", name.benchmark)
     return True
 

@@ -1,230 +1,339 @@
-"""Writes down, as a study file, how minrl has read files without one. It is a start for the user's edits."""
+"""Writes down what detection has found as the content of a study file.
+
+Each label of a piece, such as its seed, comes from a column if one has it. The others come from a pattern of the paths
+or names, or else from the key ``assign``, which can express any labels.
+"""
 
 import json
 import os
 import re
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from minrl.analysis.imports.detection.names import TIMESTAMP
-from minrl.analysis.imports.detection.report import list_main_metric_keys
-from minrl.analysis.imports.formats import console
-from minrl.analysis.imports.formats.settings import iter_flattened_items
-from minrl.analysis.imports.formats.sheet import read_file_head
-from minrl.analysis.imports.formats.table_files import read_json_documents
+from minrl.analysis.imports.detection.parts import FileFamily, FilePart, FoundPiece, ToolFiles
+from minrl.analysis.imports.detection.report import infer_name_glob
+from minrl.analysis.imports.formats.opener import FileOpener
+from minrl.analysis.imports.groups import group_into_lists
 from minrl.analysis.imports.labels import to_unreserved_axis_name
-from minrl.analysis.imports.pieces import GENERIC_KINDS, FileFamily, FilePart, RunPiece
-from minrl.analysis.imports.study import ImportResult
-from minrl.analysis.imports.study_file.description import DEFAULT_ROLE_COLUMNS
-from minrl.analysis.imports.study_file.rows import VALUE_COLUMN
-from minrl.analysis.imports.study_file.templates import NAME_WILDCARDS, PATH_WILDCARDS, compile_template
-from minrl.analysis.measures.headlines import prefer_held_out
-from minrl.analysis.measures.name_words import TRAINING_WORDS, WORD_END, WORD_START, get_metric_priority
-from minrl.core import keys
-from minrl.core.tables.text_files import read_text
+from minrl.analysis.imports.numbers import parse_seed
+from minrl.analysis.imports.study_file.counts import ImportCounts
+from minrl.analysis.imports.study_file.description import AUTO, DEFAULT_ROLE_COLUMNS, StudyFileSource
+from minrl.analysis.imports.study_file.rows import (
+    RUN_PATH,
+    find_matching_files,
+    infer_file_format,
+    list_sheet_settings,
+    name_sheet,
+    select_tool_files,
+)
+from minrl.analysis.imports.study_file.templates import (
+    MAX_WILDCARDS,
+    NAME_WILDCARDS,
+    PATH_WILDCARDS,
+    compile_template,
+    list_placeholders,
+)
+from minrl.analysis.measures.name_words import SEED_COLUMNS, VARIANT_COLUMNS, WORD_END, WORD_START
+from minrl.analysis.runs.read_options import ROW_NUMBER, ReadOptions
+from minrl.core.errors import ConfigError
+from minrl.core.tables import normalize_column_name
 
-StudyFileDict = dict[str, Any]  # of a study file
-Labels = dict[str, str]  # the variant, seed and so on that a path or a name stands for
-_PRINTED_LINES = "step {step}*METRIC*={value}"
+StudyFileDict = dict[str, Any]
+Labels = dict[str, str | None]  # by role or axis; None if a piece has none
+_NUMBERED_ROLES = ("seed", "repeat", "step")
+_MAX_IGNORED = 3  # files that a pattern may match by mistake
 _MAX_DRAFT_LINES, _MAX_DRAFT_WIDTH = 8, 116  # of the description in a draft
 
 
-def propose_study_file(detected: ImportResult, folder: Path) -> StudyFileDict:
-    """The content of a study file in `folder` for the files with the main result. Empty if they are on a server."""
-    family, metric, key = _locate_main_metric(detected)
-    pieces = [piece for piece in family.pieces if piece.file and (metric in piece.run.metrics or not piece.run.metrics)]
-    pieces = [piece for piece in pieces if piece.split.lower() not in TRAINING_WORDS] or pieces
-    if not pieces:
-        return {}
-    part = next(part for part in family.parts if part.file == pieces[0].file and metric in part.metrics)
-    table_keys, name_column = _propose_table_keys(part, pieces)
-    last_step = max(cell.run.last_step for cell in detected.study.cells)
-    content = _propose_run_keys(pieces, table_keys, name_column, folder, last_step)
-    source = _propose_metric_source(part, pieces, metric, table_keys)
-    content |= {name: value for name, value in table_keys.items() if value != name or name not in DEFAULT_ROLE_COLUMNS}
-    is_accuracy = keys.AVERAGE_AT in detected.study.names.get(key, "")
-    other_name = "acc" if metric == "accuracy" else metric  # in a study file, that name requires shares
-    content["metrics"] = {"accuracy" if is_accuracy else other_name: source}
-    if part.kind not in GENERIC_KINDS:
-        content["metrics"]["*"] = "*"
-    elif "sources" not in content and not pieces[0].benchmark:
-        content |= _propose_benchmark_columns(detected, part, pieces)
-    base = detected.study.metadata.get("base")
-    return content | ({"untrained": base} if any(piece.variant == base for piece in pieces) else {})
+@dataclass(frozen=True)
+class _Entry:
+    """A piece. columns: those that the reader has with one value for it. labels: what the reader must make of it."""
+
+    piece: FoundPiece
+    file: str
+    table: str
+    columns: Mapping[str, str | None]
+    labels: Labels
 
 
-def _propose_table_keys(part: FilePart, pieces: Sequence[RunPiece]) -> tuple[StudyFileDict, str | None]:
-    """The keys for the columns of a file, and the column with names of runs, if it has one."""
-    table_keys: StudyFileDict = dict(part.study_keys) if part.kind in GENERIC_KINDS else {"format": part.kind}
-    name_column = table_keys.pop("run", None) or (None if part.named_by else "run")
-    seeds = {piece.seed for piece in pieces}
-    if len({piece.run.settings.get(table_keys.get("seed", "")) for piece in pieces}) < len(seeds):
-        table_keys.pop("seed", None)  # the names have the seeds
-    axes = table_keys.pop("axis", [])
-    in_variants = [axis for axis in axes if to_unreserved_axis_name(axis) not in pieces[0].axes]
-    if len(in_variants) < len(axes):
-        table_keys["axis"] = [axis for axis in axes if axis not in in_variants]
-    if in_variants:
-        columns = [table_keys.get("variant") or name_column or "variant", *in_variants]
-        table_keys["variant"], name_column = " ".join(f"{{{column}}}" for column in columns), None
-    elif "variant" in table_keys and not {"seed", "repeat"} & table_keys.keys():
-        name_column = name_column or table_keys["variant"]
-    return table_keys, name_column
-
-
-def _propose_run_keys(
-    pieces: Sequence[RunPiece], table_keys: StudyFileDict, name_column: str | None, folder: Path, last_step: int
+def propose_study_file(
+    families: Sequence[FileFamily], sources: Sequence[str], options: ReadOptions, folder: Path, opener: FileOpener
 ) -> StudyFileDict:
-    """The keys that find the files. Adds those that read the names of runs to `table_keys`."""
-    labels = [_list_labels(piece, table_keys, pieces, last_step) for piece in pieces]
-    column = table_keys.get("variant") or name_column or ""
-    prefixes = [piece.variant.removesuffix(f"/{piece.run.settings.get(column)}") for piece in pieces]
-    if all(prefix != piece.variant for prefix, piece in zip(prefixes, pieces, strict=True)):
-        labels, name_column = [{"path": prefix} for prefix in prefixes], None
-        table_keys["variant"] = f"{{path}}/{{{column}}}"
-    paths = [os.path.relpath(str(piece.file), folder) for piece in pieces]
-    if name_column:
-        content = _propose_files(dict.fromkeys(paths, Labels()))
-        names = [piece.run.name or piece.label for piece in pieces]
-        table_keys |= _propose_name_keys(name_column, dict(zip(names, labels, strict=True)), table_keys)
-    else:
-        content = _propose_files(dict(zip(paths, labels, strict=True)))
-    return content
-
-
-def _propose_benchmark_columns(detected: ImportResult, part: FilePart, pieces: Sequence[RunPiece]) -> StudyFileDict:
-    """A source for each benchmark, if each has a column of its own."""
-    benchmarks = detected.study.metadata.get("benchmarks", {})
-    sources = [
-        {"set": {"benchmark": benchmark}, "metrics": {"score": _propose_metric_source(part, pieces, column, {})}}
-        for benchmark, column in zip(benchmarks, list_main_metric_keys(detected.study), strict=False)
+    """The content of a study file in `folder` that reads these families. sources: as the user has named them."""
+    described = [
+        _SourceWriter(members, folder, options, opener).write(sources[members[0][0].source])
+        for family in families
+        for members in _group_into_sources(family)
     ]
-    return {"sources": sources} if sources else {}
+    content = described[0] if len(described) == 1 else {"sources": described}
+    content["metrics"] = AUTO
+    return content | ({} if options.until is None else {"until": str(options.until)})
 
 
-def list_proposed_metrics(detected: ImportResult) -> list[str]:
-    """The metric that a proposal describes, or that of each benchmark."""
-    has_benchmarks = "benchmarks" in detected.study.metadata
-    return list_main_metric_keys(detected.study) if has_benchmarks else [_locate_main_metric(detected)[2]]
+def _group_into_sources(family: FileFamily) -> list[list[tuple[FilePart, list[FoundPiece]]]]:
+    """The parts that the same keys describe, each with its labelled pieces. An empty log goes with the first."""
+    pieces = iter(family.pieces)
+    members = [(part, [next(pieces) for _ in part.pieces]) for part in family.parts]
+
+    def get_keys(part: FilePart) -> tuple[object, ...]:
+        if not part.columns:
+            part = family.parts[0]
+        roles = {role: name for role, name in part.roles.items() if role == "step" or role != name}
+        unused = [name for name in part.columns if name in DEFAULT_ROLE_COLUMNS and name not in part.roles.values()]
+        keys = [part.study_keys.get(key) for key in ("columns", "settings", "pivot")]
+        origin = part.tool_files or (part.source if part.file is None else None)
+        return part.format, id(origin), part.names_runs, repr([roles, unused, keys])
+
+    return list(group_into_lists((get_keys(part), (part, own)) for part, own in members).values())
 
 
-def _locate_main_metric(detected: ImportResult) -> tuple[FileFamily, str, str]:
-    """The family with the main result, the metric in its files, and the same metric in the study."""
-    for key in list_main_metric_keys(detected.study):
-        for family in detected.families:
-            if fitting := [name for name in sorted(family.metrics) if f"/{key}".endswith(f"/{name}")]:
-                return family, max(fitting, key=len), key
-    main = detected.families[0]
-    metric = prefer_held_out(min(sorted(main.metrics), key=get_metric_priority), main.metrics)
-    return main, metric, metric
+class _SourceWriter:
+    """Writes one entry of ``sources``."""
 
+    def __init__(
+        self,
+        members: Sequence[tuple[FilePart, list[FoundPiece]]],
+        folder: Path,
+        options: ReadOptions,
+        opener: FileOpener,
+    ) -> None:
+        self._parts, self._folder, self._options, self._opener = [part for part, _ in members], folder, options, opener
+        self._roles = {role: name for part in self._parts for role, name in part.roles.items()}
+        self._config = list(dict.fromkeys(name for part in self._parts for name in part.config))
+        self._entries = [self._build_entry(part, piece) for part, pieces in members for piece in pieces]
+        self._columns = {name for part in self._parts for name in part.columns}
 
-def _list_labels(piece: RunPiece, table_keys: StudyFileDict, pieces: Sequence[RunPiece], last_step: int) -> Labels:
-    """What the path or name of a piece must provide, because no column does."""
-    is_composed = table_keys.get("variant", "").startswith("{variant}") and "variant" not in piece.run.settings
-    labels = {"variant": piece.label if is_composed else piece.variant}
-    if piece.seed is not None and not {"seed", "repeat"} & table_keys.keys():
-        labels["repeat" if piece.is_numbered else "seed"] = str(piece.seed)
-    if not piece.has_steps and any(other.step is not None for other in pieces):
-        labels["step"] = str(last_step if piece.step is None else piece.step)
-    if piece.benchmark and table_keys.get("format") is None:
-        labels["benchmark"] = piece.benchmark
-    needs_variant = is_composed or piece.label == piece.run.settings.get(table_keys.get("variant", ""))
-    return {
-        role: text for role, text in labels.items() if role not in table_keys or (role == "variant" and needs_variant)
-    }
+    def _build_entry(self, part: FilePart, piece: FoundPiece) -> _Entry:
+        settings = self._opener.read_config(piece.sheet.file.parent, self._config)
+        settings = settings | list_sheet_settings(piece.sheet, self._folder, part.format)
+        columns = {name: text.strip() or None for name, text in settings.items() if name not in part.columns}
+        seed = None if piece.seed is None else str(piece.seed)
+        labels: Labels = {
+            "variant": piece.variant,
+            "seed": None if piece.is_numbered else seed,
+            "repeat": seed if piece.is_numbered else None,
+            "step": None if piece.step is None else str(piece.step),
+            "benchmark": piece.benchmark or None,
+            "split": piece.split or None,
+            "condition": piece.condition or None,
+            **{axis: value or None for axis, value in piece.axes.items()},
+        }
+        cells = {name: text for name, text in piece.cells.items() if name != ROW_NUMBER or name in part.columns}
+        return _Entry(piece, *name_sheet(piece.sheet, self._folder), columns | cells, labels)
 
-
-def _find_template(labels_by_text: Mapping[str, Labels], wildcards: tuple[str, str]) -> str | None:
-    """A template such as ``{variant}-s{seed}`` that gives each text its labels; None if none is found."""
-    for text, labels in list(labels_by_text.items())[:10]:
-        template = TIMESTAMP.sub("*", text)
-        if "seed" not in labels:
-            template = re.sub(r"(?<=seed)\d+", "*", template)
-        for role, value in labels.items():
-            before = WORD_START if role in ("variant", "benchmark", "path") else r"(?<!\d)0*"
-            template = re.sub(before + re.escape(value) + WORD_END, f"{{{role}}}", template)
-        # The names of a tool's files and of its checkpoints differ between runs.
-        for candidate in (template, os.path.join(os.path.dirname(template), "*" + Path(template).suffix)):
-            matcher = compile_template(candidate, wildcards)
-            if all(_has_labels(matcher.match(other), expected) for other, expected in labels_by_text.items()):
-                return candidate
-    return None
-
-
-def _has_labels(matched: Labels | None, expected: Labels) -> bool:
-    if matched is None or matched.keys() != expected.keys():
-        return False
-    return all(matched[role].lstrip("0") == value.lstrip("0") for role, value in expected.items())
-
-
-def _propose_files(labels_by_path: Mapping[str, Labels]) -> StudyFileDict:
-    """The key ``files`` with a template for all paths, or else a source for each file."""
-    roles = {role for labels in labels_by_path.values() for role in labels}
-    content: StudyFileDict
-    if template := _find_template(labels_by_path, PATH_WILDCARDS):
-        content = {"files": template}
-    elif not roles:
-        content = {"files": list(labels_by_path)}
-    else:
-        by_path = labels_by_path.items()
-        return {"sources": [{"files": path, "set": labels} | _name_repeat_column(labels) for path, labels in by_path]}
-    return content | _name_repeat_column(roles)
-
-
-def _name_repeat_column(roles: Collection[str]) -> StudyFileDict:
-    return {"repeat": "repeat"} if "repeat" in roles else {}
-
-
-def _propose_name_keys(column: str, labels_by_name: Mapping[str, Labels], table_keys: StudyFileDict) -> StudyFileDict:
-    """The keys that read a column of names: with a template, or else by replacing each name."""
-    roles = list(dict.fromkeys(role for labels in labels_by_name.values() for role in labels))
-    if all(labels in ({}, {"variant": name}) for name, labels in labels_by_name.items()):
-        return {"variant": table_keys.get("variant", column)}
-    if template := _find_template(labels_by_name, NAME_WILDCARDS):
-        return {"parse": {column: template}} | {role: role for role in roles}
-    renames = {role: {name: labels.get(role, "0") for name, labels in labels_by_name.items()} for role in roles}
-    return dict.fromkeys(roles, column) | {"rename": renames}
-
-
-def _propose_metric_source(part: FilePart, pieces: Sequence[RunPiece], metric: str, table_keys: StudyFileDict) -> Any:
-    """The entry of the main metric under ``metrics``. Adds the keys that lead to its rows to `table_keys`."""
-    if part.kind == "console":
-        table_keys.clear()
-        if part.file is not None and console.FORMAT.recognises(part.file, read_file_head(part.file)):
-            table_keys["format"] = part.kind
-            return metric
-        table_keys |= {"lines": _PRINTED_LINES.replace("METRIC", metric), "repeats": "last"}
-        return VALUE_COLUMN
-    if table_keys.get("split"):
-        table_keys["held_out"] = pieces[0].split
-    if "columns" in table_keys:
-        return VALUE_COLUMN
-    if "key" in table_keys:
-        return {"from": table_keys.pop("value"), "where": {table_keys.pop("key"): metric}}
-    if part.kind not in ("json", "jsonl") or part.file is None:
-        if part.title and part.named_by == part.file and part.kind in GENERIC_KINDS:
-            table_keys["where"] = {"part": part.title}
-        return metric
-    # A study file joins nested keys with dots, and keeps keys such as "data".
-    if "rows" in table_keys:
-        return (
-            metric
-            if "/" not in metric or json.dumps(metric) in read_text(part.file, is_lines=False)
-            else metric.replace("/", ".")
+    def write(self, source: str) -> StudyFileDict:
+        """source: the user's name for it, which a server needs."""
+        first = self._parts[0]
+        roles, unplaced = self._find_label_columns()
+        content: StudyFileDict = {"files": source}
+        if first.tool_files is not None:
+            content = self._describe_tool_files(first.tool_files)
+        elif first.file is not None:
+            content = self._describe_files(unplaced)
+            unplaced = [role for role in unplaced if f"{{{role}}}" not in content["files"]]
+        is_by_suffix = first.file and all(
+            infer_file_format(Path(entry.file)) == first.format for entry in self._entries
         )
-    paths = (path for document in read_json_documents(part.file) for path, _ in iter_flattened_items(document))
-    nested = (path for path in paths if f"/{path}".replace(".", "/").endswith(f"/{metric}".replace(".", "/")))
-    return min(set(nested), key=len, default=metric)
+        content |= {
+            "format": None if is_by_suffix else first.format,
+            "experiment": self._options.experiment if first.format == "mlflow" else None,
+            "tables": self._list_tables(),
+            "config": self._config,
+            "columns": first.study_keys.get("columns"),
+            **self._describe_labels(unplaced),
+            "exclude": self._list_excluded_cells(),
+        }
+        content = {key: value for key, value in content.items() if value} | self._describe_roles(roles)
+        rules = content.get("assign", ())
+        used = {*roles.values(), *content.get("parse", ()), *(name for rule in rules for name in rule.get("where", ()))}
+        further = {
+            "settings": [name for name in first.study_keys.get("settings", ()) if name not in used],
+            "pivot": first.study_keys.get("pivot"),
+            "log": self._find_log_column(),
+            "repeats": "last" if self._options.newest else None,
+        }
+        return content | {key: value for key, value in further.items() if value}
+
+    def _find_label_columns(self) -> tuple[dict[str, str], list[str]]:
+        """The column of each role and axis, and those of them that the files lack, so that other keys must add them."""
+        is_own = {role: name == ROW_NUMBER or role in ("step", "problem") for role, name in self._roles.items()}
+        roles = {role: name for role, name in self._roles.items() if is_own[role]}
+        names = list(dict.fromkeys(name for entry in self._entries for name in entry.columns))
+        unplaced = []
+        for role in self._entries[0].labels:
+            if role in roles or not any(entry.labels[role] for entry in self._entries):
+                continue
+            candidates = [self._roles.get(role), *(name for name in names if self._may_hold(name, role))]
+            fitting = (
+                name
+                for name in filter(None, candidates)
+                if all(_is_same_label(role, entry.columns.get(name), entry.labels[role]) for entry in self._entries)
+            )
+            if (column := next(fitting, None)) is None:
+                unplaced.append(role)
+            roles[role] = column or role
+        return roles, unplaced
+
+    def _may_hold(self, column: str, role: str) -> bool:
+        """Whether the name of a column fits a role or an axis. Equal values alone may be chance."""
+        if role == "variant":
+            names = (self._options.variant, self._parts[0].name_column, "run", RUN_PATH, *VARIANT_COLUMNS)
+        elif role == "seed":
+            names = (self._options.seed, *SEED_COLUMNS)
+        else:
+            return to_unreserved_axis_name(column) == role
+        return column in names or re.split("[./]", column)[-1] in names
+
+    def _describe_roles(self, columns: Mapping[str, str]) -> StudyFileDict:
+        """Leaves out the roles that have the column of their name. Switches off those that only have its name."""
+        axes = self._entries[0].piece.axes
+        present = {
+            *map(normalize_column_name, self._columns),
+            *(name for entry in self._entries for name in entry.columns),
+        }
+        keys: StudyFileDict = {role: None for role in DEFAULT_ROLE_COLUMNS if role in present and role != "response"}
+        keys |= {role: name for role, name in columns.items() if role not in axes}
+        keys = {role: name for role, name in keys.items() if role != name or role not in DEFAULT_ROLE_COLUMNS}
+        return keys | ({"axis": [columns[axis] for axis in axes]} if axes else {})
+
+    def _describe_files(self, roles: Sequence[str]) -> StudyFileDict:
+        """A pattern for the paths, if possible with these roles as its placeholders. Otherwise their list."""
+        paths = list(dict.fromkeys(entry.file for entry in self._entries))
+        if len(paths) == 1:
+            return {"files": paths[0]}
+        labelled = self._find_template([entry.file for entry in self._entries], roles, PATH_WILDCARDS)
+        parts = [Path(path).parts for path in paths]
+        plain = "/".join(map(infer_name_glob, zip(*parts, strict=True))) if len(set(map(len, parts))) == 1 else None
+        for template in (labelled, None if plain is None or list_placeholders(plain) else plain):
+            others = template and self._list_other_files(
+                template, None, [entry.piece.sheet.file for entry in self._entries]
+            )
+            if template and others is not None and len(others) <= _MAX_IGNORED:
+                return {"files": template, "ignore": others}
+        return {"files": paths}
+
+    def _describe_tool_files(self, tool: ToolFiles) -> StudyFileDict:
+        """A pattern that begins with the user's folder, because TensorBoard's runs are named from there."""
+        paths, kind = [os.path.relpath(file, self._folder) for file in tool.files], self._parts[0].format
+        if len(paths) == 1 and (kind != "tensorboard" or tool.files[0].parent == tool.root):
+            return {"files": paths[0]}
+        name = infer_name_glob([file.name for file in tool.files])
+        template = os.path.normpath(os.path.join(os.path.relpath(tool.root, self._folder), "**", name))
+        others = None if list_placeholders(template) else self._list_other_files(template, kind, tool.files)
+        return {"files": paths} if others is None else {"files": template, "ignore": others}
+
+    def _list_other_files(self, template: str, tool: str | None, files: Collection[Path]) -> list[str] | None:
+        """The further files that the reader would take for this template. None if it would miss one of `files`."""
+        try:
+            found = list(
+                find_matching_files(StudyFileSource(self._folder, (template,), (), format=tool), ImportCounts())
+            )
+        except ConfigError:  # it matches nothing
+            return None
+        taken = set(select_tool_files(tool, found) if tool else found)
+        return (
+            sorted(os.path.relpath(file, self._folder) for file in taken - set(files)) if taken >= set(files) else None
+        )
+
+    def _list_tables(self) -> list[str]:
+        """The tables to read, unless these are all that the files have."""
+        others = self._opener.list_other_sheets([entry.piece.sheet for entry in self._entries])
+        titles = list(dict.fromkeys(entry.piece.sheet.part for entry in self._entries))
+        if {sheet.part for sheet in others}.isdisjoint(titles):
+            return titles if others else []
+        return list(dict.fromkeys(entry.table for entry in self._entries))
+
+    def _list_excluded_cells(self) -> dict[str, list[str | None]]:
+        by_part = (part.study_keys.get("exclude", {}) for part in self._parts)
+        by_column = group_into_lists((name, cell) for cells in by_part for name in cells for cell in cells[name])
+        return {name: list(dict.fromkeys(cells)) for name, cells in by_column.items()}
+
+    def _find_log_column(self) -> str | None:
+        """The column with the names of runs, if a table has several names for one run."""
+        slots = {(entry.table, entry.piece.slot) for entry in self._entries}
+        column = self._parts[0].name_column or self._roles.get("variant")
+        return column if len(slots) < len(self._entries) else None
+
+    def _describe_labels(self, roles: Sequence[str]) -> StudyFileDict:
+        """The key that adds a column for each of these roles."""
+        if not roles:
+            return {}
+        entries = self._entries
+        labels = [{role: entry.labels[role] for role in roles} for entry in entries]
+        if all(own == labels[0] for own in labels):
+            return {"set": labels[0]}
+        for column in filter(None, (self._parts[0].name_column, self._roles.get("variant"), "run", RUN_PATH)):
+            names = [entry.columns.get(column) or "" for entry in entries]
+            if all(names) and (template := self._find_template(names, roles, NAME_WILDCARDS)):
+                return {"parse": {column: template}}
+        present = {*self._columns, *(name for entry in entries for name in entry.columns)}
+        labels = [{role: text for role, text in own.items() if text or role in present} for own in labels]
+        cells = [
+            {name: entry.columns[name] for name in entry.piece.cells if name in entry.columns} for entry in entries
+        ]
+        choices = (
+            [{"file": entry.file} for entry in entries],
+            [{"where": own} for own in cells],
+            [
+                {"file": entry.table} | ({"where": own} if own else {})
+                for entry, own in zip(entries, cells, strict=True)
+            ],
+        )
+        for selectors in choices:
+            rules = {repr((rule, own)): rule | {"set": own} for rule, own in zip(selectors, labels, strict=True)}
+            if len(rules) == len(set(map(repr, selectors))) and all(all(rule.values()) for rule in selectors):
+                break
+        return {"assign": list(rules.values())}
+
+    def _find_template(self, texts: Sequence[str], roles: Sequence[str], wildcards: tuple[str, str]) -> str | None:
+        """A template such as ``{variant}-s{seed}`` that gives the text of each entry its labels; None if none is found."""
+        labels = [{role: entry.labels[role] or "" for role in roles} for entry in self._entries]
+        if (
+            not roles
+            or not all(all(own.values()) for own in labels)
+            or any(re.search(r"[{}*]", text) for text in texts)
+        ):
+            return None
+        for text, own in list(zip(texts, labels, strict=True))[:10]:
+            template = text
+            for role, value in own.items():
+                before = r"(?<!\d)0*" if role in _NUMBERED_ROLES else WORD_START
+                template = re.sub(
+                    f"{before}{re.escape(value)}{WORD_END}(?![^{{]*}})", f"{{{role}}}".replace("\\", "\\\\"), template
+                )
+            template = TIMESTAMP.sub("*", template)
+            if template.count("{") + template.count("*") > MAX_WILDCARDS:
+                continue
+            matches = map(compile_template(template, wildcards).match, texts)
+            if all(
+                match is not None
+                and all(_is_same_label(role, match.get(role), value) for role, value in expected.items())
+                for match, expected in zip(matches, labels, strict=True)
+            ):
+                return template
+        return None
+
+
+def _is_same_label(role: str, cell: str | None, label: str | None) -> bool:
+    if cell is None or label is None or role not in _NUMBERED_ROLES:
+        return cell == label
+    return parse_seed(cell) == int(label)
 
 
 def format_study_yaml(content: Mapping[str, Any]) -> str:
-    """Formats a study file as YAML, with one line for each key and each source."""
+    """Formats a study file as YAML, with one line for each key and each rule of ``assign``."""
     lines = []
     for key, value in content.items():
         if key == "sources":
-            lines += ["sources:", *(f"  - {_format_inline_yaml(source)}" for source in value)]
+            lines.append("sources:")
+            for source in value:
+                first, *others = format_study_yaml(source).splitlines()
+                lines += [f"  - {first}", *(f"    {line}" for line in others)]
+        elif key == "assign":
+            lines += ["assign:", *(f"  - {_format_inline_yaml(rule)}" for rule in value)]
         else:
             lines.append(f"{key}: {_format_inline_yaml(value)}")
     return "".join(f"{line}\n" for line in lines)

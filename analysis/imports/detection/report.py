@@ -1,24 +1,21 @@
 """Reports in a few lines how the files were read, with the command for each other possible reading."""
 
-import glob
 import os
 import shlex
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from pathlib import Path
 from string import ascii_letters, digits
 from typing import Any
 
 from minrl.analysis.imports.detection.families import FamilySelection
+from minrl.analysis.imports.detection.parts import FileFamily
 from minrl.analysis.imports.detection.sources import SourceContents
-from minrl.analysis.imports.detection.tables import NoNumbersError
-from minrl.analysis.imports.formats.sheet import SkipReason, format_relative_path
+from minrl.analysis.imports.formats.sheet import NoNumbersError, SkipReason, format_relative_path
 from minrl.analysis.imports.groups import common_prefix_length, group_into_lists
-from minrl.analysis.imports.pieces import FileFamily, ImportNote
+from minrl.analysis.imports.pieces import ImportNote
 from minrl.analysis.imports.study import ImportedStudy
 from minrl.analysis.imports.summary import format_import_summary
-from minrl.analysis.measures.headlines import choose_headline_endpoints, is_measured_by
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core.addresses import redact_credentials
 from minrl.core.terminal import escape_unprintable
@@ -29,6 +26,7 @@ MAX_STORED_SKIPS, MAX_LISTED_FILES = 12, 3
 
 def format_detection_report(
     study: ImportedStudy,
+    headline: str,
     contents: SourceContents,
     selection: FamilySelection,
     notes: Sequence[ImportNote],
@@ -43,9 +41,7 @@ def format_detection_report(
     """
     skipped = _describe_skipped_files(contents, selection, is_complete=command[0] == "import")
     decisions = [_format_note_with_command(note, command, options) for note in (*notes, *skipped)]
-    return format_import_summary(
-        study, [*filter(None, (_describe_main_metric(study), _describe_source_files(selection.used))), *decisions]
-    )
+    return format_import_summary(study, [*filter(None, (headline, _describe_source_files(selection.used))), *decisions])
 
 
 def collect_import_notes(selection: FamilySelection, study_notes: Sequence[ImportNote]) -> list[ImportNote]:
@@ -69,46 +65,6 @@ def serialize_import_choices(notes: Sequence[ImportNote], selection: FamilySelec
         }
         for note in (*notes, *skipped)
     ]
-
-
-def _describe_main_metric(study: ImportedStudy) -> str:
-    """Names the main result, by the names that its metrics have in the files."""
-    metadata = study.metadata
-    base = f"; untrained model: {metadata['base']}" if "base" in metadata else ""
-    copied = {
-        f"{metric} in {key.removeprefix('accuracy.')}": None
-        for cell in study.cells
-        for key, metric in cell.run.settings.items()
-        if key.startswith("accuracy.")
-    }
-    origin = f"; accuracy is {join_truncated(list(copied), 8)}" if copied else ""
-    if "benchmarks" in metadata:
-        logged_names = {minrl_name: name for name, minrl_name in study.names.items()}
-        first = next(iter(metadata["benchmarks"].values()))
-        example = (
-            "" if (name := logged_names.get(first, first)) in metadata["benchmarks"] else f" (metrics such as {name})"
-        )
-        return f"headline: the mean over {join_truncated(list(metadata['benchmarks']), 8)}{example}{origin}{base}"
-    main_keys = list_main_metric_keys(study)
-    if not any(key.endswith("accuracy") for key in main_keys):
-        origin = ""
-    return f"headline: {join_truncated(main_keys, 3) or 'none is known to be an accuracy or a reward'}{origin}{base}"
-
-
-def list_main_metric_keys(study: ImportedStudy) -> list[str]:
-    """The metrics of the main result, by the names in the files. Only the last values are needed to choose them."""
-    if parts := study.metadata.get("benchmarks"):
-        logged_names = {minrl_name: name for name, minrl_name in study.names.items()}
-        return [logged_names.get(key, key) for key in parts.values()]
-    last_values = [
-        {key: (steps[-1:], values[-1:]) for key, (steps, values) in cell.run.metrics.items()} for cell in study.cells
-    ]
-    cells = [
-        replace(cell, run=replace(cell.run, metrics=last)) for cell, last in zip(study.cells, last_values, strict=True)
-    ]
-    main_metrics = choose_headline_endpoints(replace(study, cells=cells).runs())
-    logged = dict.fromkeys(key for last in last_values for key in last)
-    return [key for key in logged if is_measured_by(study.names.get(key, key), main_metrics)]
 
 
 def _describe_source_files(families: Sequence[FileFamily]) -> str:
@@ -140,11 +96,11 @@ def _infer_path_glob(files: Sequence[Path]) -> str:
     paths = [Path(format_relative_path(file)).parts for file in files]
     if len(set(map(len, paths))) > 1:
         shared = os.path.commonpath([Path(*path[:-1]).absolute() for path in paths])
-        return str(Path(format_relative_path(Path(shared)), "**", _infer_name_glob([path[-1] for path in paths])))
-    return str(Path(*map(_infer_name_glob, zip(*paths, strict=True))))
+        return str(Path(format_relative_path(Path(shared)), "**", infer_name_glob([path[-1] for path in paths])))
+    return str(Path(*map(infer_name_glob, zip(*paths, strict=True))))
 
 
-def _infer_name_glob(names: Sequence[str]) -> str:
+def infer_name_glob(names: Sequence[str]) -> str:
     """``seed_*.csv`` for ``seed_10.csv`` and ``seed_11.csv``. The star replaces whole words."""
     if len(set(names)) == 1:
         return names[0]
@@ -152,7 +108,7 @@ def _infer_name_glob(names: Sequence[str]) -> str:
     suffix_length = common_prefix_length(name.removeprefix(start)[::-1] for name in names)
     end = names[0][len(names[0]) - suffix_length :]
     start, end = start.rstrip(ascii_letters + digits), end.lstrip(ascii_letters + digits)
-    return f"{glob.escape(start)}*{glob.escape(end)}"
+    return f"{start}*{end}"
 
 
 def _describe_skipped_files(

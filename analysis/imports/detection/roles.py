@@ -8,11 +8,11 @@ from itertools import combinations
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.imports.detection.columns import SourceFrame
+from minrl.analysis.imports.formats.frame import SourceFrame
 from minrl.analysis.imports.numbers import may_have_thousands_separator
 from minrl.analysis.imports.scores import is_problem_text
+from minrl.analysis.imports.study_file.sheet_values import BOOKKEEPING_COLUMNS
 from minrl.analysis.measures.name_words import (
-    FINAL_WORDS,
     SEED_COLUMNS,
     SETTING_NAME,
     STEP_COLUMNS,
@@ -35,7 +35,6 @@ PROBLEM_COLUMNS = (
     "problem", "problem_id", "problem_idx", "problem_index", "question_id", "qid", "doc_id", "example_id", "task_id",
     "prompt_id", "unique_id", "instance_id", "question", "prompt", "input",
 )  # fmt: skip
-BOOKKEEPING_COLUMNS = ("point", "timestamp", "runtime", "wall_time", "created", "date", "datetime")
 _INDEX_COLUMNS = ("idx", "index", "id", "uid", "sample_id")
 _KEY_COLUMNS, _VALUE_COLUMNS = ("key", "metric", "metric_name", "tag"), ("value", "metric_value")
 _REPEAT_COLUMNS = ("run", "rep", "repeat", "replicate", "repetition", "trial", "run_idx")
@@ -50,13 +49,14 @@ _ANSWER_COLUMN = re.compile(
     r"ground_?truth|truth|gt|gold|target|label|reference|expected|solution|pred\w*|\w*answer|extracted|response|output"
     r"|completion|\w*_(id|idx)"
 )
-_OTHER_PROBLEM_COLUMN = re.compile(  # counts only next to results of 0 or 1
-    r"(.+[_/])?(query|question|prompt|problem|instruction|puzzle)(_text|_statement)?"
-    r"|(challenge|item|case|puzzle|query|data|test|q)_?(id|idx|index)",
-    re.IGNORECASE,
+_TEXT_COLUMN = re.compile(r"(?i)(.+[_/.])?(query|question|prompt|problem|instruction|puzzle|input)(_text|_statement)?")
+_OTHER_ID_COLUMN = re.compile(r"(?i)(challenge|item|case|puzzle|query|data|test|q)_?(id|idx|index)")
+# With another one of these, the same question is another problem. An "answer" may also be that of the model.
+_CONTEXT_COLUMN = re.compile(
+    r"(?i)(.+[_/.])?(context|passage|document|image|image_path|choices|options|ground_?truth|gt|gold|target|reference)"
+    r"(_answer)?"
 )
 _REPEAT = re.compile(r"((run|rep|repeat|trial)[-_ ]?)?\d{1,3}", re.IGNORECASE)
-_STEP = re.compile(r"(?:.*(?:step|checkpoint|ckpt|iter)[-_ =]?)?(\d{1,15})", re.IGNORECASE)
 _MIN_PROBLEMS = 10  # rows of a table whose problems have no column
 _MAX_AXIS_CANDIDATES = 12  # columns whose pairs are tried as axes
 
@@ -85,6 +85,7 @@ class ColumnRoles:
     has_problems: bool = False
     is_numbered: bool = False
     notes: list[str] = field(default_factory=list)
+    questions: list[str] = field(default_factory=list)
 
     @property
     def identity(self) -> list[str]:
@@ -109,6 +110,7 @@ def infer_column_roles(frame: SourceFrame, options: ReadOptions, is_log: bool = 
     _assign_step_column(frame, roles, options)
     benchmarks = _iter_free_columns(frame, _BENCHMARK_COLUMNS, roles)
     roles.benchmark = next((name for name in benchmarks if _is_benchmark_column(frame, roles, name)), None)
+    _merge_copies_of_problems(frame, roles)
     roles.metrics = _select_metric_columns(frame, roles, options, is_log)
     _drop_ambiguous_number_columns(frame, roles, options)
     roles.axes += _find_separating_columns(frame, roles)
@@ -171,9 +173,32 @@ def _assign_problem_column(frame: SourceFrame, roles: ColumnRoles) -> None:
     if len(frame) < _MIN_PROBLEMS or (index is None and (roles.variant or frame.find_column(STEP_COLUMNS))):
         return
     if any(_has_verdicts(frame, name) for name in frame.names if name not in roles.used):
-        others = (name for name in frame.names if _OTHER_PROBLEM_COLUMN.fullmatch(name) and name not in roles.used)
+        others = (name for name in frame.names if _TEXT_COLUMN.fullmatch(name) or _OTHER_ID_COLUMN.fullmatch(name))
+        others = (name for name in others if name not in roles.used)
         named = (name for name in others if len(frame.list_unique_values(name)) >= _MIN_PROBLEMS)
         roles.problem, roles.has_problems = index or next(named, None), True
+
+
+def _merge_copies_of_problems(frame: SourceFrame, roles: ColumnRoles) -> None:
+    """Identifies problems by their text if a run has a question under several ids: copies are not independent."""
+    names = (name for name in frame.names if _TEXT_COLUMN.fullmatch(name)) if roles.has_problems else ()
+    texts = (name for name in names if any(map(is_problem_text, frame.list_unique_values(name))))
+    text = max(texts, key=lambda name: len(frame.list_unique_values(name)), default=None)
+    if text is None or text == roles.problem or len(frame.list_unique_values(text)) < 2:
+        return
+    run = [*roles.identity, roles.step]
+    context = [name for name in frame.names if _CONTEXT_COLUMN.fullmatch(name)]
+    num_problems = frame.count_groups([*run, text, *context])
+    if num_problems == (frame.count_groups([*run, text, *context, roles.problem]) if roles.problem else len(frame)):
+        return
+    copies = f"the same {text} occurs several times in a run"
+    has_gaps = (frame.get_text_column(text).codes < 0).any()
+    differing = [*context, frame.find_column(("answer", "label"))]
+    if frame.count_groups([*run, text, *differing]) > frame.count_groups([*run, text]) or has_gaps:
+        roles.questions.append(f"{copies}. Are these copies of one problem? Name `problem` in a study file.")
+    else:
+        roles.problem = text
+        roles.notes.append(f"{copies}: such copies count as responses to one problem")
 
 
 def _has_verdicts(frame: SourceFrame, name: str) -> bool:
@@ -200,7 +225,7 @@ def _assign_step_column(frame: SourceFrame, roles: ColumnRoles, options: ReadOpt
     names = [name for name in names if name == options.step or name not in _COUNTER_COLUMNS]
     if columns := list(_iter_free_columns(frame, names, roles)):
         roles.step = min(columns, key=lambda name: bool(frame.table[name].isna().any()))
-        roles.steps = _parse_step_column(frame, roles.step)
+        roles.steps = frame.parse_steps(roles.step)
         if roles.steps is None:
             cells = frame.list_unique_values(roles.step)
             cause = "a thousands separator" if any(map(may_have_thousands_separator, cells)) else "others"
@@ -210,30 +235,12 @@ def _assign_step_column(frame: SourceFrame, roles: ColumnRoles, options: ReadOpt
             )
         return
     for name in _iter_free_columns(frame, _COUNTER_COLUMNS, roles):
-        if (steps := _parse_step_column(frame, name)) is not None:
+        if (steps := frame.parse_steps(name)) is not None:
             changes = pd.Series(steps).groupby(frame.group_rows_by([*roles.identity, roles.problem])).diff().dropna()
             if (changes > 0).any() and (changes >= 0).all():
                 roles.step, roles.steps = name, steps
                 roles.notes.append(f"steps are the column {name}")
                 return
-
-
-def _parse_step_column(frame: SourceFrame, name: str) -> Floats | None:
-    """The steps, also of ``checkpoint-100``. NaN for ``final``; None if the column has other values."""
-    if not pd.api.types.is_numeric_dtype(frame.table[name]):
-        cells = frame.table[name].unique()
-        if any(map(may_have_thousands_separator, cells)) and any(str(cell).strip().isdecimal() for cell in cells):
-            return None  # next to 500, the cell 1.000 is not step 1
-    steps = frame.parse_numbers(name)
-    if steps is None:
-        codes, texts = frame.get_text_column(name)
-        matches = list(map(_STEP.fullmatch, texts))
-        if not all(match or text.lower() in FINAL_WORDS for match, text in zip(matches, texts, strict=True)):
-            return None
-        steps = np.array([*(match and match[1] for match in matches), None], np.float64)[codes]
-    numbered = steps[~np.isnan(steps)]
-    are_whole = (numbered == np.round(numbered)).all() and np.abs(numbered).max(initial=0) < 2**53
-    return steps if are_whole else None
 
 
 def _select_metric_columns(frame: SourceFrame, roles: ColumnRoles, options: ReadOptions, is_log: bool) -> list[str]:

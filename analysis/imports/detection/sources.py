@@ -1,44 +1,33 @@
 """Finds the files of sources, and reads each with the reader of its kind."""
 
 import glob
-import gzip
 import os
 import re
-import shutil
-import tempfile
-import zlib
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
 from pathlib import Path
 from shlex import quote
 
-from minrl.analysis.imports import FileProgress, LoggedRun, baseline_file
-from minrl.analysis.imports.detection.json_tables import read_json_sheets
-from minrl.analysis.imports.detection.printed_metrics import read_printed_metrics
-from minrl.analysis.imports.detection.tables import NoNumbersError, parse_sheet
+from minrl.analysis.imports import baseline_file
+from minrl.analysis.imports.detection.parts import FilePart, FoundPiece, ToolFiles
+from minrl.analysis.imports.detection.tables import parse_sheet
 from minrl.analysis.imports.formats import FORMATS, console, sidecars, trackers
-from minrl.analysis.imports.formats.markdown import read_markdown_tables
-from minrl.analysis.imports.formats.mlflow_runs import NoStoreError, read_mlflow_server
-from minrl.analysis.imports.formats.settings import normalize_model_key, read_settings_file
+from minrl.analysis.imports.formats.mlflow_runs import NoStoreError
+from minrl.analysis.imports.formats.opener import FileOpener
 from minrl.analysis.imports.formats.sheet import (
+    HEAD_BYTES,
+    NoNumbersError,
     Sheet,
     SkipReason,
     ToolFormat,
-    make_virtual_table_path,
     read_file_head,
 )
-from minrl.analysis.imports.formats.table_files import read_file_tables
-from minrl.analysis.imports.formats.wandb_server import parse_wandb_project, read_wandb_project
 from minrl.analysis.imports.groups import group_into_lists
-from minrl.analysis.imports.pieces import FilePart, RunPiece
+from minrl.analysis.imports.study_file.sheet_values import complete_run
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path
 from minrl.core.limits import MAX_VALUES, LimitError
-from minrl.core.tables.sizes import check_text_size
-from minrl.core.terminal import escape_unprintable
 from minrl.records.earlier_ends import skip_earlier_ends
 
 _TABLE_SUFFIXES = (".csv", ".tsv", ".parquet", ".json", ".jsonl", ".ndjson", ".xlsx", ".xls", ".arrow", ".feather")
@@ -61,7 +50,18 @@ _SKIPPED_FOLDER_MARKS = ({"index.html", "late_means.csv"}, {"claims.html"}, {"di
 # minrl's default output folders, which are skipped without a note.
 _MINRL_OUTPUT_FOLDERS = {"compare", "claims", "reports"}
 _IGNORED_FOLDERS = (".git", ".ipynb_checkpoints", "__pycache__", "__MACOSX", "node_modules")
-_GZIP_CONSOLE = "compressed console"
+_FORMAT_BY_KIND = {
+    "json": "records",
+    "jsonl": "records",
+    "console": "printed",
+    "markdown": "markdown",
+    "table": "table",
+}
+_TEXT_SUFFIXES = frozenset((".csv", ".tsv", *(suffix for suffixes in SUFFIXES_BY_KIND.values() for suffix in suffixes)))
+_RESULT_WORD = re.compile(
+    rb"acc|reward|score|loss|pass|correct|success|solved|match|\bem\b|f1\"|result|metric|step|iter|epoch|seed", re.I
+)
+_MAX_OTHER_FILES = 300  # small files without a `_RESULT_WORD`. More of them next to results are data, or a cache
 
 
 @dataclass
@@ -79,6 +79,7 @@ class SourceContents:
     errors: dict[Path, ConfigError] = field(default_factory=dict)
     other_kinds: dict[Path, str] = field(default_factory=dict)
     values: int = 0
+    opener: FileOpener = field(default_factory=FileOpener)
 
     def add(self, part: FilePart) -> None:
         """Raises `LimitError` if the study gets too large."""
@@ -87,39 +88,31 @@ class SourceContents:
             raise LimitError(
                 f"{part.file}: the study has more than the limit of {MAX_VALUES:,} values: give fewer runs"
             )
-        pieces = [replace(piece, run=_sanitize_run(piece.run, part)) for piece in part.pieces]
-        self.parts.append(replace(part, pieces=pieces))
+        self.parts.append(part)
 
 
-def read_sources(sources: Sequence[str], options: ReadOptions, progress: FileProgress | None = None) -> SourceContents:
+def read_sources(sources: Sequence[str], options: ReadOptions, opener: FileOpener) -> SourceContents:
     """Reads files, folders, patterns with ``*``, MLflow servers and W&B projects.
 
     Raises `ConfigError` if one of them gives no values.
     """
     if options.kind is not None and options.kind not in FILE_KINDS:
         raise ConfigError(f"--kind {options.kind} is unknown: choose one of {', '.join(FILE_KINDS)}")
-    contents, folders = SourceContents(), []
+    contents = SourceContents(find_common_folder(sources), opener=opener)
     for index, source in enumerate(sources):
         first_new = len(contents.parts)
-        if (project := parse_wandb_project(source)) is not None:
-            contents.add(
-                trackers.build_tracker_part(
-                    "wandb", read_wandb_project(project, progress, options.step), None, options.step
-                )
-            )
-        elif source.startswith(("http://", "https://")):
-            contents.add(trackers.build_tracker_part("mlflow", read_mlflow_server(source, options.experiment)))
+        if server := opener.open_server(source, options):
+            contents.add(_build_tracker_part(*server, options))
         else:
-            folders.append(_read_path(source, options, contents, progress))
+            _read_path(source, options, contents)
         if not any(part.pieces for part in contents.parts[first_new:]):
             raise ConfigError(f"{source} has no runs")
         contents.parts[first_new:] = [replace(part, source=index) for part in contents.parts[first_new:]]
-    contents.root = Path(os.path.commonpath(folders)) if folders else Path()
     return contents
 
 
-def _read_path(source: str, options: ReadOptions, contents: SourceContents, progress: FileProgress | None) -> Path:
-    """Adds the parts of a file, a folder or a pattern, and returns the folder that contains them."""
+def _read_path(source: str, options: ReadOptions, contents: SourceContents) -> None:
+    """Adds the parts of a file, a folder or a pattern."""
     path, title = _split_path_and_part(source)
     if path.suffix.lower() == ".zip" and not path.is_dir():
         raise ConfigError(
@@ -131,7 +124,7 @@ def _read_path(source: str, options: ReadOptions, contents: SourceContents, prog
     matches = _expand_glob(path)
     if not matches:
         raise ConfigError(f"{source} not found: give a file or a folder of logged runs, or the address of a server")
-    folder = path if path.is_dir() else Path(os.path.commonpath([match.parent for match in matches]))
+    folder = find_common_folder([source])
     files: list[Path] = []
     for match in matches:
         if match.is_dir():
@@ -139,7 +132,7 @@ def _read_path(source: str, options: ReadOptions, contents: SourceContents, prog
         else:
             files.append(match)
     first_new = len(contents.parts)
-    _SourceFileReader(contents, options, progress, is_named=path.is_file()).read(files, folder)
+    _SourceFileReader(contents, options, folder, is_named=path.is_file()).read(files)
     if title is not None:
         titles = [part.title for part in contents.parts[first_new:]]
         if title not in titles:
@@ -147,7 +140,16 @@ def _read_path(source: str, options: ReadOptions, contents: SourceContents, prog
         contents.parts[first_new:] = [part for part in contents.parts[first_new:] if part.title == title]
     if not any(part.pieces for part in contents.parts[first_new:]):
         raise _make_no_runs_error(source, files, contents)
-    return folder
+
+
+def find_common_folder(sources: Sequence[str]) -> Path:
+    """The folder that contains all of these sources; the working folder if none is a local file or folder."""
+    folders = []
+    for source in sources:
+        if "://" not in source:
+            path = _split_path_and_part(source)[0]
+            folders += [path] if path.is_dir() else [match.parent for match in _expand_glob(path)]
+    return Path(os.path.commonpath(folders)) if folders else Path.cwd()
 
 
 def source_exists(source: str) -> bool:
@@ -198,9 +200,8 @@ def _walk_files(folder: Path, skipped: dict[Path, str]) -> Iterator[Path]:
         skipped |= {Path(directory, name): "hidden folders" for name in sorted(hidden) if name not in _IGNORED_FOLDERS}
         folders[:] = sorted(set(folders) - {*hidden, *_IGNORED_FOLDERS})
         skipped |= _find_links_and_hidden_tables(directory, folders, names)
-        parent = Path(directory)
-        visible = (name for name in sorted(names) if not name.startswith((".", "~$")))
-        yield from (parent / name for name in visible if os.path.isfile(f"{directory}/{name}"))
+        visible = (f"{directory}/{name}" for name in sorted(names) if not name.startswith((".", "~$")))
+        yield from map(Path, filter(os.path.isfile, visible))
 
 
 def _find_links_and_hidden_tables(directory: str, folders: Sequence[str], names: Sequence[str]) -> dict[Path, str]:
@@ -213,43 +214,59 @@ def _find_links_and_hidden_tables(directory: str, folders: Sequence[str], names:
 class _SourceFileReader:
     """Reads the files of one source. is_named: the user has named the file, so it is read whatever its name is."""
 
-    def __init__(
-        self, contents: SourceContents, options: ReadOptions, progress: FileProgress | None, is_named: bool
-    ) -> None:
-        self.contents = contents
+    def __init__(self, contents: SourceContents, options: ReadOptions, folder: Path, is_named: bool) -> None:
+        self.contents, self.opener = contents, contents.opener
         self.options = options
-        self.progress = progress
+        self.folder = folder
         self.is_named = is_named
-        self.done = self.total = 0
 
-    def read(self, files: Sequence[Path], folder: Path) -> None:
+    def read(self, files: Sequence[Path]) -> None:
         by_reader: dict[str | ToolFormat, list[Path]] = group_into_lists(
-            (self._choose_reader(file), file) for file in files
+            (self._choose_reader(file), file) for file in self._skip_unrelated_files(files)
         )
         for reason in SkipReason:
             self.contents.skipped |= dict.fromkeys(by_reader.pop(reason, ()), reason)
         settings, first_new = by_reader.pop("settings", []), len(self.contents.parts)
         kinds = {reader: reader if isinstance(reader, str) else reader.kind for reader in by_reader}
-        kinds[_GZIP_CONSOLE] = "console"
         if (user_kind := self.options.kind) is not None and not self.is_named:
             if user_kind not in (present := sorted({kinds[reader] for reader in by_reader})):
                 listed = ", ".join(present) or "none"
-                raise ConfigError(f"{folder} has no files of the kind {user_kind!r}, only {listed}")
+                raise ConfigError(f"{self.folder} has no files of the kind {user_kind!r}, only {listed}")
             by_reader = {reader: paths for reader, paths in by_reader.items() if kinds[reader] == user_kind}
-        self.total = sum(map(len, by_reader.values()))
-        has_runs = self._read_best_tracker(by_reader, folder)
+        has_runs = self._read_best_tracker(by_reader)
         for reader, paths in by_reader.items():
             if has_runs and kinds[reader] == "console":
                 self.contents.other_kinds |= dict.fromkeys(paths, "console")
-            elif reader == _GZIP_CONSOLE:
-                for file in self._with_progress(paths):
-                    self._add_file("console", file, partial(_read_gzip_log, file))
             elif isinstance(reader, ToolFormat):
-                self._read_with_format(reader, paths)
+                sheets, unused = self.opener.open_tool(reader.kind, paths, self.folder, self.options)
+                self.contents.skipped |= unused
+                tool_files = ToolFiles(self.folder, tuple(paths))
+                for sheet in sheets:
+                    self._add_sheets(reader.kind, sheet.file, [sheet], tool_files)
             else:
-                for file in self._with_progress(paths):
-                    self._add_file(reader, file, partial(READERS[reader], file, self.options))
+                for file in self.opener.with_progress(paths):
+                    self._add_file(reader, file)
         self._add_settings(settings, first_new)
+
+    def _skip_unrelated_files(self, files: Sequence[Path]) -> Sequence[Path]:
+        """Leaves out a mass of files that no word connects with results, because each would take milliseconds."""
+        if len(files) <= _MAX_OTHER_FILES:
+            return files
+        words = re.compile(
+            b"|".join([_RESULT_WORD.pattern, *(re.escape(name.encode()) for name in self.options.metrics)]), re.I
+        )
+        texts = [file for file in files if file.suffix in _TEXT_SUFFIXES and not _SETTINGS_FILE.search(file.name)]
+        unrelated = [
+            file for file in texts if 0 < len(head := read_file_head(file)) < HEAD_BYTES and not words.search(head)
+        ]
+        skipped = dict.fromkeys(unrelated, SkipReason.UNRELATED)
+        others = [file for file in files if file not in skipped]
+        if len(unrelated) <= _MAX_OTHER_FILES or (
+            len(unrelated) == len(texts) and not any(map(trackers.detect_tracker, others))
+        ):
+            return files
+        self.contents.skipped |= skipped
+        return others
 
     def _choose_reader(self, file: Path) -> str | ToolFormat:
         """A kind, a known format, or the reason to skip the file."""
@@ -258,11 +275,11 @@ class _SourceFileReader:
         if user_kind in trackers.KINDS or (tracker and user_kind is None):
             return user_kind or str(tracker)
         if file.suffix == ".gz" and re.search(r"\.(log|out)\b", file.name):
-            return _GZIP_CONSOLE
+            return "console"
         kind = self._infer_kind_from_name(file)
         if (kind or file.suffix in (".eval", *console.SUFFIXES)) and (reader := self._detect_format(file)):
             return reader
-        return str(user_kind) if user_kind in READERS else kind or SkipReason.OTHER_FILES
+        return str(user_kind) if user_kind in _FORMAT_BY_KIND else kind or SkipReason.OTHER_FILES
 
     def _infer_kind_from_name(self, file: Path) -> str:
         suffix = file.suffix
@@ -282,7 +299,7 @@ class _SourceFileReader:
             return None if self.is_named or file.name == "config.json" else SkipReason.SIDECAR
         return tool
 
-    def _read_best_tracker(self, by_reader: dict[str | ToolFormat, list[Path]], folder: Path) -> bool:
+    def _read_best_tracker(self, by_reader: dict[str | ToolFormat, list[Path]]) -> bool:
         """Reads only the first tracker with several runs, because trainers log to several. False if there is none."""
         best: list[FilePart] = []
         has_other_files = len(by_reader) > 1
@@ -291,12 +308,15 @@ class _SourceFileReader:
             if sum(len(part.pieces) for part in best) > 1:
                 break
             try:
-                parts = trackers.read_tracker_files(kind, files, folder, self.options, self._with_progress)
+                sheets, _ = self.opener.open_tool(kind, files, self.folder, self.options)
             except NoStoreError as error:
                 if not has_other_files:
                     raise
                 self.contents.errors |= dict.fromkeys(files, error)
                 continue
+            tool_files = ToolFiles(self.folder, tuple(files))
+            by_folder = group_into_lists((sheet.named_by, sheet) for sheet in sheets)
+            parts = [_build_tracker_part(kind, group, self.options, tool_files) for group in by_folder.values()]
             best = max(best, parts, key=lambda candidate: sum(len(part.pieces) for part in candidate))
         for part in best:
             self.contents.add(part)
@@ -307,24 +327,30 @@ class _SourceFileReader:
                 }
         return sum(len(part.pieces) for part in best) > 1
 
-    def _read_with_format(self, tool: ToolFormat, files: Sequence[Path]) -> None:
-        sheets, unused = tool.read(files)
-        self.contents.skipped |= unused
-        for sheet in self._with_progress(sheets):
-            self._add_file(tool.kind, sheet.file, partial(list, [sheet]))
-
-    def _add_file(self, kind: str, file: Path, read: Callable[[], Sequence[Sheet]]) -> None:
-        """Adds the parts of a file, or why it has none. An empty log is a run that has failed."""
-        contents = self.contents
+    def _add_file(self, kind: str, file: Path) -> None:
+        """Adds the parts of a file that any script may have written."""
+        columns = list(filter(None, (self.options.variant, self.options.seed, self.options.step)))
         try:
-            if kind == "jsonl" and not self.is_named and not file.stat().st_size:
-                contents.add(FilePart(kind, [RunPiece(LoggedRun("", str(file), {}, {}))], file, file))
-                return
-            errors = [sheet_error for sheet in read() if (sheet_error := self._add_sheet(kind, sheet))]
+            sheets = self.opener.open_file(_FORMAT_BY_KIND[kind], file, columns)
         except LimitError:
             raise
         except ConfigError as error:
-            errors = [error]
+            self.contents.errors[file] = error
+        else:
+            self._add_sheets(kind, file, sheets)
+
+    def _add_sheets(self, kind: str, file: Path, sheets: Sequence[Sheet], tool_files: ToolFiles | None = None) -> None:
+        """Adds a part for each sheet, or why the file has none."""
+        contents, errors = self.contents, []
+        for sheet in sheets:
+            try:
+                part = parse_sheet(
+                    sheet, kind, kind if tool_files else _FORMAT_BY_KIND[kind], self.options, self.opener
+                )
+            except ConfigError as error:
+                errors.append(error)
+            else:
+                contents.add(replace(part, tool_files=tool_files))
         is_used = bool(contents.parts) and contents.parts[-1].file == file
         serious = [error for error in errors if not isinstance(error, NoNumbersError)]
         if serious or (errors and not is_used):
@@ -332,90 +358,25 @@ class _SourceFileReader:
         elif not is_used:
             contents.skipped.setdefault(file, SkipReason.NO_TABLE if kind == "markdown" else SkipReason.NO_NUMBERS)
 
-    def _add_sheet(self, kind: str, sheet: Sheet) -> ConfigError | None:
-        try:
-            part = parse_sheet(sheet, kind, self.options)
-        except ConfigError as error:
-            return error
-        self.contents.add(part)
-        return None
-
     def _add_settings(self, files: Sequence[Path], first_new: int) -> None:
         """Gives runs the settings that lie in their own folder."""
-        parts = self.contents.parts
-        by_folder: dict[Path, list[int]] = defaultdict(list)
-        for index in range(first_new, len(parts)):
-            if (file := parts[index].file) is not None and not parts[index].names_runs:
-                by_folder[file.parent].append(index)
-        for file in files:
-            settings = read_settings_file(file) if file.parent in by_folder else {}
-            self.contents.skipped[file] = SkipReason.SETTINGS_READ if settings else "settings of no run"
-            for index in by_folder.get(file.parent, ()):
-                part = parts[index]
-                runs = (
-                    replace(piece.run, settings=normalize_model_key(settings) | piece.run.settings)
-                    for piece in part.pieces
-                )
-                pieces = [
-                    replace(piece, run=_sanitize_run(run, part)) for piece, run in zip(part.pieces, runs, strict=True)
-                ]
-                parts[index] = replace(part, pieces=pieces)
-
-    def _with_progress[Item](self, items: Iterable[Item]) -> Iterator[Item]:
-        for item in items:
-            yield item
-            self.done += 1
-            if self.progress is not None:
-                self.progress(min(self.done, self.total), self.total)
+        parts, names = self.contents.parts, group_into_lists((file.parent, file.name) for file in files)
+        self.contents.skipped |= dict.fromkeys(files, "settings of no run")
+        for index, part in enumerate(parts[first_new:], first_new):
+            if part.file is None or part.names_runs or (folder := part.file.parent) not in names:
+                continue
+            config = tuple(name for name in names[folder] if self.opener.read_config(folder, [name]))
+            self.contents.skipped |= {folder / name: SkipReason.SETTINGS_READ for name in config}
+            settings = self.opener.read_config(folder, config)
+            pieces = [replace(piece, run=complete_run(piece.run, piece.sheet, settings)) for piece in part.pieces]
+            parts[index] = replace(part, pieces=pieces, config=config)
 
 
-def _sanitize_run(run: LoggedRun, part: FilePart) -> LoggedRun:
-    """The run without control characters in its names, and with the time of its file if it has none."""
-    return replace(
-        run,
-        name=escape_unprintable(run.name),
-        settings={
-            escape_unprintable(key): escape_unprintable(value)
-            for key, value in normalize_model_key(run.settings).items()
-        },
-        metrics={escape_unprintable(key): series for key, series in run.metrics.items()},
-        started_ms=run.started_ms or (0 if part.file is None else round(1000 * part.file.stat().st_mtime)),
-    )
-
-
-# --- files that any script may have written ---------------------------------------------------------------------------
-
-
-def _read_table_sheets(file: Path, options: ReadOptions) -> list[Sheet]:
-    tables = read_file_tables(
-        file, [name for name in (options.variant, options.seed, options.step) if name is not None]
-    )
-    if len(tables) < 2:
-        return [Sheet(rows, file) for rows in tables.values()]
-    return [Sheet(rows, file, make_virtual_table_path(file, name), part=name) for name, rows in tables.items()]
-
-
-def _read_gzip_log(file: Path) -> list[Sheet]:
-    """Reads console output in a ``.gz`` file. Raises `ConfigError` if it is corrupted or too large."""
-    with tempfile.TemporaryDirectory() as folder:
-        plain = Path(folder, "unpacked.log")
-        try:
-            with gzip.open(file) as packed, open(plain, "wb") as copy:
-                check_text_size(packed, is_packed=True, is_lines=True)
-                packed.seek(0)
-                shutil.copyfileobj(packed, copy)
-        except LimitError as error:
-            raise LimitError(f"{file}: {error}") from None
-        except (OSError, EOFError, zlib.error) as error:
-            raise ConfigError(f"{file} cannot be unpacked: {error}") from error
-        sheets = console.FORMAT.read([plain])[0] or read_printed_metrics(plain)
-    return [replace(sheet, file=file) for sheet in sheets]
-
-
-READERS: Mapping[str, Callable[[Path, ReadOptions], Sequence[Sheet]]] = {
-    "table": _read_table_sheets,
-    "jsonl": lambda file, _: read_json_sheets(file),
-    "json": lambda file, _: read_json_sheets(file),
-    "markdown": lambda file, _: read_markdown_tables(file),
-    "console": lambda file, _: read_printed_metrics(file),
-}
+def _build_tracker_part(
+    kind: str, sheets: Sequence[Sheet], options: ReadOptions, tool_files: ToolFiles | None = None
+) -> FilePart:
+    """A part for runs of a tracker. Without `tool_files`, they are from a server."""
+    pieces = [FoundPiece(complete_run(sheet.run, sheet, {}), sheet=sheet) for sheet in sheets if sheet.run]
+    step = (kind == "wandb" and options.step) or "step"
+    part = FilePart(kind, kind, pieces, columns=[step], roles={"step": step}, tool_files=tool_files)
+    return replace(part, file=sheets[0].file, named_by=sheets[0].named_by) if tool_files else part

@@ -1,8 +1,9 @@
 """Opens files and servers. It knows how tools store their results, but not which variant or seed a run has.
 
 - `FORMATS` lists the evaluation tools and trainers, one module for each. They return rows as a `Sheet`.
-- `trackers` reads MLflow, W&B, TensorBoard and ``trainer_state.json``. These return each run as a `LoggedRun`.
-- `table_files` and `markdown` open the tables and JSON that any script may have written.
+- `trackers` reads MLflow, W&B, TensorBoard and ``trainer_state.json``. These return a `Sheet` for each run.
+- `table_files`, `markdown`, `records` and `printed_metrics` open what any script may have written.
+- `opener` calls all of them, and keeps their sheets. `frame` and `run_columns` read the cells of a sheet.
 """
 
 from collections.abc import Sequence
@@ -33,3 +34,6 @@ FORMATS: Sequence[ToolFormat] = (  # the first one that recognises a file reads 
     sidecars.FORMAT,
     console.FORMAT,
 )
+
+
+EVALUATION_KINDS = (lm_eval.FORMAT.kind, lighteval.FORMAT.kind, inspect_ai.FORMAT.kind)

@@ -1,13 +1,19 @@
 """The rows of a file, before anything is known about its runs."""
 
+from __future__ import annotations
+
 import os
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import pandas as pd
+
+from minrl.analysis.imports import DIVERGENCE_METRIC, LoggedRun
+from minrl.core.errors import ConfigError
 
 HEAD_BYTES = 1 << 16  # enough to recognise the format of a file
 
@@ -19,15 +25,20 @@ class SkipReason(StrEnum):
     SIDECAR = "a tool's settings, model files or samples"
     BASELINE = "baselines of minrl, which count only if they are named"
     NO_NUMBERS = "no results in it"
+    UNRELATED = "many small files without the name of a result"
     NO_TABLE = "no table in Markdown with numbers"
     NO_METRICS = "no logged metrics"
     SETTINGS_READ = "read only as settings"
     EMPTY = "no run has a value"
 
 
-@dataclass(frozen=True)
+class NoNumbersError(ConfigError):
+    """A file can be read, but has nothing to compare."""
+
+
+@dataclass(frozen=True, eq=False)
 class Sheet:
-    """Rows of a file. `analysis.imports.detection.tables` finds out what each column means, and makes runs of them.
+    """A table of a file, or a run of a tracker.
 
     These columns always have their meaning: variant, seed, step, split, benchmark and problem. Several rows for one
     problem are its responses. Other columns of numbers or truth values are metrics.
@@ -40,7 +51,8 @@ class Sheet:
     part: which part of the file it is, if the file has several.
     is_counted: the file has no steps, and the reader has numbered its lines.
     notes: what else the reader has decided.
-    json_path: the keys that lead to the rows, as in the key ``rows`` of a study file.
+    run: what a tracker has logged. The sheet then has no rows.
+    has_key: if the rows were mappings, which of them had each metric whose NaN may mean that training broke down.
     """
 
     rows: Sequence[Mapping[str, Any]] | pd.DataFrame
@@ -51,7 +63,30 @@ class Sheet:
     part: str = ""
     is_counted: bool = False
     notes: Sequence[str] = ()
-    json_path: str = ""
+    run: LoggedRun | None = None
+    has_key: Mapping[str, pd.Series[bool]] | None = None
+
+    def with_frame(self) -> Sheet:
+        """The sheet with its rows in a data frame, which needs far less memory than mappings."""
+        if isinstance(self.rows, pd.DataFrame):
+            return self
+        frame = _rows_to_frame(self.rows)
+        names = [name for name in frame.columns if DIVERGENCE_METRIC.fullmatch(name) and frame[name].isna().any()]
+        has_key = {name: pd.Series([name in row for row in self.rows], frame.index) for name in names}
+        return replace(self, rows=frame, has_key=has_key)
+
+
+def _rows_to_frame(rows: Sequence[Mapping[str, Any]]) -> pd.DataFrame:
+    """Rows with the same keys and only numbers take a faster way."""
+    index, names = range(1, len(rows) + 1), list(rows[0]) if rows else []
+    if names and set(map(type, rows[0].values())) <= {int, float} and all(list(row) == names for row in rows):
+        try:
+            numbers = np.array([list(row.values()) for row in rows])
+        except ValueError:
+            numbers = np.array([], object)
+        if numbers.dtype.kind in "if" and numbers.ndim == 2:
+            return pd.DataFrame(numbers.astype(np.float64), index, names)
+    return pd.DataFrame(list(rows), index=index)
 
 
 @dataclass(frozen=True)

@@ -1,6 +1,7 @@
 """Reads the files of tools that record whole runs: MLflow, W&B, Hugging Face's trainers and TensorBoard."""
 
 import os
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
@@ -16,8 +17,8 @@ from minrl.analysis.imports.formats.mlflow_runs import (
     read_mlflow_database,
     read_mlruns_folder,
 )
+from minrl.analysis.imports.formats.sheet import Sheet
 from minrl.analysis.imports.groups import group_into_lists
-from minrl.analysis.imports.pieces import FilePart, RunPiece
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -51,10 +52,8 @@ def _find_mlruns_root(file: Path) -> Path | None:
     return experiments[-1].parent if experiments else None
 
 
-def build_tracker_part(
-    kind: str, runs: Sequence[LoggedRun], file: Path | None = None, counter: str | None = None
-) -> FilePart:
-    """A part for runs that the tracker has named."""
+def runs_to_sheets(runs: Sequence[LoggedRun], file: Path) -> list[Sheet]:
+    """A sheet for each run that the tracker has named. Its `part` is that name, with a number if it is taken."""
     parents = [run.name for run in runs if PARENT_TAG in run.tags]
     notes = [f"left out runs that only group other runs ({join_truncated(parents, 3)})"] if parents else []
     if sweeps := sorted({run.tags[keys.TAG_SWEEP] for run in runs if keys.TAG_SWEEP in run.tags}):
@@ -62,9 +61,13 @@ def build_tracker_part(
             f"this store has sweeps of minrl ({join_truncated(sweeps, 3)}): to read one with its plan, name the sweep, "
             "and give the store as --tracking-uri"
         )
-    return FilePart(
-        kind, [RunPiece(run) for run in runs if PARENT_TAG not in run.tags], file, notes=notes, counter=counter
-    )
+    sheets, seen = [], Counter[str]()
+    for run in runs:
+        if PARENT_TAG not in run.tags:
+            seen[run.name] += 1
+            part = run.name if seen[run.name] == 1 else f"{run.name} ({seen[run.name]})"
+            sheets.append(Sheet((), file, part=part, notes=notes, run=run))
+    return sheets
 
 
 def read_tracker_files(
@@ -73,7 +76,7 @@ def read_tracker_files(
     root: Path,
     options: ReadOptions,
     with_progress: Callable[[Iterable[Any]], Iterable[Any]],
-) -> list[FilePart]:
+) -> list[Sheet]:
     """Reads the runs in these files below `root`. Raises `ConfigError` for a corrupted file."""
     if kind == "mlflow":
         store_paths = dict.fromkeys(
@@ -83,28 +86,21 @@ def read_tracker_files(
         if len(stores) > 1:
             raise ConfigError(f"{root} has {len(stores)} databases: name one, such as {stores[0]}")
         reader = read_mlflow_database if stores[0].is_file() else read_mlruns_folder
-        return [build_tracker_part(kind, reader(stores[0], options.experiment), stores[0])]
+        return runs_to_sheets(reader(stores[0], options.experiment), stores[0])
     if kind == "wandb":
         runs = [wandb_files.read_wandb_file(file, options.step) for file in with_progress(files)]
-        return [
-            build_tracker_part(
-                kind, wandb_files.merge_resumed_runs(runs), Path(os.path.commonpath(files)), options.step
-            )
-        ]
+        return runs_to_sheets(wandb_files.merge_resumed_runs(runs), Path(os.path.commonpath(files)))
     if kind == "trainer_state":
         newest = with_progress(trainer_state.select_newest_states(files).items())
-        return [
-            _build_part_named_by_folder(kind, trainer_state.read_trainer_state(file), file, folder)
-            for folder, file in newest
-        ]
+        return [_name_by_folder(trainer_state.read_trainer_state(file), file, folder) for folder, file in newest]
     by_run = group_into_lists((tensorboard.infer_run_name(file.parent, root), file) for file in files)
     return [
-        _build_part_named_by_folder(
-            kind, tensorboard.read_events(paths, name, root), paths[0], root / name if (root / name).exists() else root
+        _name_by_folder(
+            tensorboard.read_events(paths, name, root), paths[0], root / name if (root / name).exists() else root
         )
         for name, paths in with_progress(by_run.items())
     ]
 
 
-def _build_part_named_by_folder(kind: str, run: LoggedRun, file: Path, folder: Path) -> FilePart:
-    return FilePart(kind, [RunPiece(replace(run, name=""))], file, folder)
+def _name_by_folder(run: LoggedRun, file: Path, folder: Path) -> Sheet:
+    return Sheet((), file, folder, run=replace(run, name=""))

@@ -6,6 +6,7 @@ The table of keys in docs/reference/study_file.md and the JSON schema are genera
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -19,6 +20,7 @@ from minrl.core.tables.text_files import name_file_in_errors
 from minrl.core.values import UnquotedScalar, parse_scalar, read_yaml
 
 STUDY_FILE_NAME = "study.yaml"
+AUTO = "auto"  # for the key ``metrics``
 UNIT_SHARE, UNIT_PERCENT = "share", "percent"
 ROLES = ("variant", "seed", "repeat", "step", "benchmark", "split", "problem", "response")
 # By default, each of these roles has the column of its name.
@@ -33,6 +35,7 @@ _CELL: Schema = {"type": [*_SCALAR_TYPES, "null"]}
 _TEXT = _CELL | {"minLength": 1}
 _TEXTS: dict[str, Any] = _TEXT | {"type": [*_CELL["type"], "array"], "items": _TEXT | {"type": _SCALAR_TYPES}}
 _TEXT_MAPPING: Schema = {"type": "object", "additionalProperties": {"type": _SCALAR_TYPES}}
+_CELLS: Schema = {"type": "object", "additionalProperties": _CELL}
 _FILTER: Schema = {"type": "object", "additionalProperties": {"type": _TEXTS["type"], "items": _CELL}}
 _OF_METRIC = {"from": _CELL, "where": _FILTER, "unit": _CELL, "better": one_of(["higher", "lower", None])}
 _METRIC: Schema = {
@@ -58,12 +61,21 @@ SOURCE_KEYS = {
     "ignore": StudyFileKey('["logs/old*"]', "minrl skips these paths, even if they match `files`.", _TEXTS),
     "format": StudyFileKey(
         "lm_eval",
-        "The format of the files: `table`, `json`, `text`, or the name of a tool as for `--kind`. By default, the "
-        "suffix gives the format. A `table` with an unknown suffix is read as CSV.",
+        "The format of the files: `table`, `json`, `records`, `text`, `printed`, or the name of a tool as for `--kind`. "
+        "By default, the suffix gives the format. A `table` with an unknown suffix is read as CSV.",
         _TEXT,
     ),
     "experiment": StudyFileKey(
         "gsm8k", "If an MLflow store has several experiments, minrl reads the one of this name.", _TEXT
+    ),
+    "tables": StudyFileKey(
+        '[scores, "old.xlsx#final"]',
+        "Reads only these tables of files that have several. Give a sheet's name, a list's key or a Markdown table's "
+        "number, alone or after its file and `#`.",
+        {"type": _TEXTS["type"], "items": {"type": _SCALAR_TYPES}},
+    ),
+    "config": StudyFileKey(
+        "config.json", "Files with the settings of a run, in the folder of its log. Each setting is a column.", _TEXTS
     ),
     "rows": StudyFileKey(
         '"{variant}.results"',
@@ -80,7 +92,9 @@ SOURCE_KEYS = {
     "columns": StudyFileKey(
         '"{variant}_acc"',
         "A pattern of column names, for tables that have one column per variant, seed or benchmark. Each cell of a "
-        "matching column becomes its own row, with the cell's content in the column `value`.",
+        "matching column becomes its own row, with the cell's content in the column `value`. In place of a "
+        "pattern, `runs` takes columns such as `seed 0` or `grpo-s0 - reward`, and `all` takes all columns of numbers. "
+        "These two give the column `seed` or `name`.",
         _TEXT,
     ),
     "set": StudyFileKey(
@@ -92,6 +106,12 @@ SOURCE_KEYS = {
         '{run: "{variant}-{seed}"}',
         "Splits the text of a column with a pattern. Each placeholder becomes a new column.",
         _TEXT_MAPPING,
+    ),
+    "assign": StudyFileKey(
+        "[{file: a.csv, where: {run: x1}, set: {variant: x, seed: 1}}]",
+        "Sets columns only in the rows of one `file`, or only `where` cells have exactly these values. Use it for "
+        "names that fit no pattern.",
+        {"type": "array", "items": mapping_with_keys({"file": _TEXT, "where": _CELLS, "set": _CELLS})},
     ),
     "where": StudyFileKey(
         "{language: en, k: [1, 4]}",
@@ -173,11 +193,24 @@ SOURCE_KEYS = {
     "metrics": StudyFileKey(
         "{accuracy: correct / n}",
         "The metrics to read, each from a column or from a formula of columns. The first metric is the main result. A "
-        "name with `*` selects all numeric columns that match it.",
+        "name with `*` selects all numeric columns that match it. `auto` reads [all columns of numbers](#all-metrics).",
         _TEXTS | {"type": [*_TEXTS["type"], "object"], "additionalProperties": _METRIC, "propertyNames": _TEXT},
+    ),
+    "settings": StudyFileKey(
+        "[epoch, lr]", "With `metrics: auto`, the columns of numbers that are no metrics.", _TEXTS
+    ),
+    "pivot": StudyFileKey(
+        "{metric: value}",
+        "With `metrics: auto`, for a table with a row for each value: the column with the name of the metric, and "
+        "that with its value.",
+        _TEXT_MAPPING | {"maxProperties": 1},
+    ),
+    "log": StudyFileKey(
+        "run_name", "With `metrics: auto`, the column that tells apart several logs of one run in one table.", _TEXT
     ),
 }
 STUDY_LEVEL_KEYS = {
+    "main": StudyFileKey("val_accuracy", "With `metrics: auto`, the metric that is the main result.", _TEXT),
     "baseline": StudyFileKey(
         "grpo", "minrl compares the other variants with this one, unless you choose another with `--against`.", _TEXT
     ),
@@ -193,8 +226,8 @@ STUDY_LEVEL_KEYS = {
     ),
     "sources": StudyFileKey(
         "[{files: a.csv}, {files: b.json}]",
-        "A list with one entry for each kind of file. An entry can have any key except `baseline`, `untrained`, "
-        "`until` and `sources`. Keys outside the list are defaults for all entries.",
+        "A list with one entry for each kind of file. An entry can have the keys above `main`. "
+        "Keys outside the list are defaults for all entries.",
         {"type": "array", "minItems": 1},
     ),
 }
@@ -219,9 +252,20 @@ class StudyFileMetric:
         return "*" in self.name
 
 
+class Assignment(NamedTuple):
+    """An entry of the key ``assign``. None is an empty cell."""
+
+    file: str | None
+    where: Mapping[str, str | None]
+    cells: Mapping[str, str | None]
+
+
 @dataclass(frozen=True)
 class StudyFileSource:
-    """Files of one form. The fields are those of `SOURCE_KEYS`. roles: of `ROLES`; None switches a default off."""
+    """Files of one form. The fields are those of `SOURCE_KEYS`.
+
+    metrics: none for `AUTO`. roles: of `ROLES`; None switches a default off.
+    """
 
     folder: Path
     files: tuple[str, ...]
@@ -242,14 +286,26 @@ class StudyFileSource:
     held_out: str | None = None
     rename: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     repeats: str | None = None
+    tables: tuple[str, ...] = ()
+    config: tuple[str, ...] = ()
+    assign: tuple[Assignment, ...] = ()
+    settings: tuple[str, ...] = ()
+    pivot: tuple[str, str] | None = None
+    log: str | None = None
 
     @property
+    def is_auto(self) -> bool:
+        return not self.metrics
+
+    @cached_property
     def referenced_columns(self) -> list[str]:
         """The columns that the source refers to, including the defaults of `DEFAULT_ROLE_COLUMNS`."""
         roles = list(filter(None, ({name: name for name in DEFAULT_ROLE_COLUMNS} | dict(self.roles)).values()))
         columns = [name for text in (*roles, *self.axes, *self.conditions) for name in list_template_columns(text)]
         metrics = [metric for metric in self.metrics if not metric.is_pattern]
         columns += [name for metric in metrics for name in (*list_formula_columns(metric.formula), *metric.where)]
+        columns += [name for rule in self.assign for name in rule.where]
+        columns += [*(self.pivot or ()), *filter(None, [self.log])]
         return list(dict.fromkeys([*columns, *self.parse, *self.where, *self.exclude]))
 
 
@@ -266,6 +322,17 @@ class StudyDescription:
     baseline: str | None = None
     untrained: str | None = None
     until: int | None = None
+    main: str | None = None
+
+    def __post_init__(self) -> None:
+        if len({source.is_auto for source in self.sources}) > 1:
+            raise ConfigError(f"{self.file}: metrics must be {AUTO} in all sources, or in none")
+        if self.main is not None and not self.is_auto:
+            raise ConfigError(f"{self.file}: main needs `metrics: {AUTO}`: name the main result first under metrics")
+
+    @property
+    def is_auto(self) -> bool:
+        return self.sources[0].is_auto
 
 
 def find_study_file(path: Path) -> Path | None:
@@ -316,7 +383,7 @@ def load_study_files(files: Sequence[Path], options: ReadOptions) -> StudyDescri
     by_file = {file: read_yaml(file, as_text=True, max_bytes=MAX_IMPORTED_YAML_BYTES) for file in files}
     parsed = [parse_study_file(_stringify_scalars(by_file[file]), file, options) for file in files]
     shared: dict[str, Any] = {}
-    for key in ("baseline", "untrained", "until"):
+    for key in ("baseline", "untrained", "until", "main"):
         if len(values := {getattr(study, key) for study in parsed} - {None}) > 1:
             raise ConfigError(f"{' and '.join(map(str, files))} differ in {key}: use the same value")
         shared[key] = next(iter(values), None)
@@ -334,10 +401,12 @@ def parse_study_file(content: Any, file: Path, options: ReadOptions | None = Non
         shared = {key: value for key, value in content.items() if key in SOURCE_KEYS}
         entries = content.get("sources", [{}])
         sources = tuple(_parse_source(shared | entry, file.parent) for entry in entries)
-        baseline, untrained, until = (content.get(key) for key in ("baseline", "untrained", "until"))
+        baseline, untrained, until, main = map(content.get, ("baseline", "untrained", "until", "main"))
     except ConfigError as error:
         raise ConfigError(f"{file}: {error}") from error
-    return StudyDescription(str(file), sources, (content,), baseline, untrained, None if until is None else int(until))
+    return StudyDescription(
+        str(file), sources, (content,), baseline, untrained, None if until is None else int(until), main
+    )
 
 
 def build_study_file_schema() -> Schema:
@@ -397,12 +466,15 @@ def _parse_source(content: Mapping[str, Any], folder: Path) -> StudyFileSource:
     rows = _as_tuple(content.get("rows"))
     if not isinstance(content.get("rows"), list):
         rows = tuple(part for path in rows for part in path.split("."))
-    if bool(content.get("split")) != bool(content.get("held_out")):
+    is_auto = content["metrics"] == AUTO
+    if not is_auto and (unused := next(filter(content.get, ("settings", "pivot", "log")), None)):
+        raise ConfigError(f"{unused} needs `metrics: {AUTO}`: remove it")
+    if bool(content.get("split")) != bool(content.get("held_out")) and not (is_auto and content.get("split")):
         raise ConfigError("split and held_out belong together: name the column, and its value with the results")
     return StudyFileSource(
         folder,
         _as_tuple(content.get("files")),
-        _parse_metrics(content["metrics"]),
+        () if is_auto else _parse_metrics(content["metrics"]),
         {role: content.get(role) for role in ROLES if role in content},
         _as_tuple(content.get("ignore")),
         format=content.get("format"),
@@ -419,6 +491,15 @@ def _parse_source(content: Mapping[str, Any], folder: Path) -> StudyFileSource:
         held_out=content.get("held_out"),
         rename=content.get("rename", {}),
         repeats=content.get("repeats"),
+        tables=_as_tuple(content.get("tables")),
+        config=_as_tuple(content.get("config")),
+        assign=tuple(
+            Assignment(rule.get("file"), rule.get("where", {}), rule.get("set", {}))
+            for rule in content.get("assign", ())
+        ),
+        settings=_as_tuple(content.get("settings")),
+        pivot=next(iter(content.get("pivot", {}).items()), None),
+        log=content.get("log"),
     )
 
 

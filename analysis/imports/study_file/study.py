@@ -1,249 +1,239 @@
-"""Makes a study of what the reader has loaded. It gets the same checks as runs that minrl has detected."""
+"""Reads the study that a description gives. This is the only way from another tool's files to runs."""
 
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 
 from minrl.analysis.imports import FileProgress, LoggedRun
-from minrl.analysis.imports.endings import is_end_state_setting
+from minrl.analysis.imports.endings import mark_diverged_runs
 from minrl.analysis.imports.finishing import JoinedRun, finalize_runs, run_import_checks
-from minrl.analysis.imports.formats.sheet import format_relative_path
+from minrl.analysis.imports.formats import EVALUATION_KINDS
+from minrl.analysis.imports.formats.opener import FileOpener
 from minrl.analysis.imports.groups import group_into_lists, group_into_sets
-from minrl.analysis.imports.labels import normalize_axis_values, to_unreserved_axis_name
-from minrl.analysis.imports.metric_names import list_metric_name_warnings, map_to_minrl_metric_names
-from minrl.analysis.imports.numbers import is_number
-from minrl.analysis.imports.pieces import ImportNote
-from minrl.analysis.imports.study import ImportedStudy, ImportResult, build_imported_study
-from minrl.analysis.imports.study_file.description import UNIT_PERCENT, UNIT_SHARE, StudyDescription, StudyFileMetric
-from minrl.analysis.imports.study_file.reader import LoadedRun, LoadedStudyData, MetricKey, RunKey, load_study_data
-from minrl.analysis.imports.study_file.rows import UNMATCHED, ImportCounts
-from minrl.analysis.imports.summary import format_import_summary
-from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
-from minrl.analysis.measures.endpoints import SHARE as OF_SHARES
-from minrl.analysis.measures.evaluation_settings import (
-    is_numeric_eval_setting,
-    is_problem_count,
-    is_training_length,
-    may_affect_score,
+from minrl.analysis.imports.labels import unify_variant_spellings
+from minrl.analysis.imports.pieces import ImportNote, RunPiece
+from minrl.analysis.imports.scores import ScoresByStep
+from minrl.analysis.imports.study import ImportedStudy, ImportResult, StudyCell, build_imported_study
+from minrl.analysis.imports.study_file.auto_names import (
+    MetricNamer,
+    find_reference,
+    has_several_benchmarks,
+    name_auto_metrics,
 )
+from minrl.analysis.imports.study_file.auto_values import read_auto_pieces
+from minrl.analysis.imports.study_file.counts import ImportCounts
+from minrl.analysis.imports.study_file.description import StudyDescription
+from minrl.analysis.imports.study_file.joining import join_run_pieces, keep_one_attempt_per_run, label_pieces
+from minrl.analysis.imports.study_file.reader import RunKey, place_rows
+from minrl.analysis.imports.study_file.rows import read_source_tables
+from minrl.analysis.imports.study_file.stated_names import (
+    MetricKey,
+    build_metric_names,
+    describe_stated_headline,
+    name_stated_metrics,
+)
+from minrl.analysis.imports.study_file.stated_values import StatedValues
+from minrl.analysis.imports.summary import describe_main_metric, format_import_summary
 from minrl.analysis.measures.variant_names import sanitize_label
-from minrl.core import keys
 from minrl.core.errors import ConfigError, did_you_mean
-from minrl.core.terminal import escape_unprintable
-from minrl.core.values import join_truncated, pluralize
-from minrl.records.imported import ImportMetadata, StatedMetric
+from minrl.core.values import join_truncated
+from minrl.records.imported import ImportMetadata
 
-_MAX_LISTED = 12
+# Runs with the same number of points count steps in different units if their last steps differ by this factor.
+_UNIT_FACTOR = 8.0
+_MIN_CURVE_LENGTH = 5  # shorter curves are not checked for units
+
+
+@dataclass
+class StudyReading:
+    """How a study was read. warnings: about this import. study_warnings: repeated with every result."""
+
+    counts: ImportCounts = field(default_factory=ImportCounts)
+    headline: str = ""
+    notes: list[ImportNote] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    study_warnings: list[str] = field(default_factory=list)
+
+
+def read_study_file(description: StudyDescription, name: str, progress: FileProgress | None = None) -> ImportResult:
+    """Reads the study of a user's study file. Raises `ConfigError` if the files do not fit it."""
+    try:
+        study, reading = read_described_study(description, name, FileOpener(progress))
+    except ConfigError as error:
+        raise type(error)(f"{description.file}: {error}") from error
+    study = replace(study, metadata=study.metadata | {"study_files": list(description.contents)})
+    notes = dict.fromkeys(note.text for note in reading.notes)
+    details = [reading.headline, *reading.counts.describe(description.file), *notes]
+    return ImportResult(study, format_import_summary(study, details), reading.warnings)
 
 
 def read_described_study(
-    description: StudyDescription, name: str, progress: FileProgress | None = None
-) -> ImportResult:
-    """Reads the study that a study file describes. Raises `ConfigError` if the files do not fit it."""
-    loaded = load_study_data(description, _is_comparability_setting, progress)
-    _check_loaded_runs(description, loaded)
-    logged = _build_metric_names(loaded)
-    runs, notes, study_warnings = _build_joined_runs(loaded, logged), list[ImportNote](), list[str]()
-    untrained = description.untrained and sanitize_label(description.untrained)
-    is_exact = sum(entry.variant == untrained for entry in runs) == 1
-    cells = finalize_runs(runs, untrained if is_exact else None, notes, study_warnings)
-    metadata, settings, warnings = run_import_checks(cells, is_cut=description.until is not None, is_described=True)
-    wildcard_runs = [
-        replace(
-            cell.run, metrics={key: series for key, series in cell.run.metrics.items() if key in loaded.by_wildcard}
-        )
-        for cell in cells
-    ]
-    names = _map_to_minrl_names(loaded, logged, wildcard_runs)
-    metadata |= {
-        **_build_metric_metadata(description, loaded, {key: names.get(text, text) for key, text in logged.items()}),
-        "study_files": list(description.contents),
-        "has_seeds": any(cell.has_seed for cell in cells),
-        "warnings": [*study_warnings, *metadata["warnings"], *list_metric_name_warnings(wildcard_runs)],
-    }
-    if untrained is not None:
-        metadata["base"] = untrained
+    description: StudyDescription, name: str, opener: FileOpener
+) -> tuple[ImportedStudy, StudyReading]:
+    """Reads the files of a description. Raises `ConfigError` if they do not fit it."""
+    reading = StudyReading()
+    read = _read_auto_cells if description.is_auto else _read_stated_cells
+    cells, names, declared = read(description, opener, reading)
+    checked, settings, warnings = run_import_checks(cells, description.until is not None, not description.is_auto)
+    reading.warnings += warnings
+    metadata = declared | checked
+    metadata["warnings"] = [*reading.study_warnings, *checked["warnings"], *declared["warnings"]]
+    if not any(cell.has_seed for cell in cells):
+        metadata["has_seeds"] = False
     if description.baseline is not None:
-        metadata["baseline"] = description.baseline and sanitize_label(description.baseline)
+        metadata["baseline"] = sanitize_label(description.baseline)
     study = build_imported_study(name, cells, settings, names, metadata)
-    details = [*_describe_import(study, description, loaded), *(note.text for note in notes)]
-    return ImportResult(study, format_import_summary(study, details), warnings)
+    reading.headline = reading.headline or describe_main_metric(study)
+    return study, reading
 
 
-def _map_to_minrl_names(
-    loaded: LoadedStudyData, logged: Mapping[MetricKey, str], wildcard_runs: Sequence[LoggedRun]
-) -> dict[str, str]:
-    """minrl's names for the accuracy, and for the metrics that a ``*`` has chosen, which `wildcard_runs` have."""
-    accuracies = [key for key in logged if _is_accuracy(key, loaded.metrics[key.name])]
-    held_out = {logged[key]: _make_accuracy_key(key) for key in accuracies}
-    taken = {*logged.values(), *held_out.values()}
-    translated = map_to_minrl_metric_names(wildcard_runs) if loaded.by_wildcard else {}
-    return {
-        logged_name: minrl_name for logged_name, minrl_name in translated.items() if minrl_name not in taken
-    } | held_out
-
-
-def _is_comparability_setting(name: str) -> bool:
-    """Whether the conditions of a comparison read this setting. It can prevent a test, and changes no value."""
-    tests = (may_affect_score, is_training_length, is_problem_count, is_numeric_eval_setting, is_end_state_setting)
-    return name == "max_steps" or any(test(name) for test in tests)
-
-
-def _select_run_settings(loaded_run: LoadedRun) -> dict[str, str]:
-    """The run's settings, without results such as ``eval_loss``.
-
-    A number counts only if its name is certainly that of a setting, such as ``max_steps``.
-    """
-
-    def is_setting(name: str, value: str) -> bool:
-        if not is_number(value):
-            return not name.startswith("accuracy.")  # a tool's choice, which the study file replaces
-        is_exact = any(
-            test(name) for test in (is_training_length, is_problem_count, is_numeric_eval_setting, is_end_state_setting)
-        )
-        return is_exact or name.partition(".")[0] in ("max_steps", "shots", "limit")
-
-    return {
-        escape_unprintable(name): escape_unprintable(value)
-        for name, value in loaded_run.settings.items()
-        if is_setting(name, value)
-    }
-
-
-def _check_loaded_runs(description: StudyDescription, loaded: LoadedStudyData) -> None:
-    variants = list(dict.fromkeys(key.variant for key in loaded.runs))
-    for key in ("baseline", "untrained"):
-        if (name := getattr(description, key)) not in (None, *variants):
-            hint = f"{did_you_mean(name, variants)}; there are {join_truncated(variants, _MAX_LISTED)}"
-            raise ConfigError(f"{description.file}: {key}: no run has the variant {name!r}{hint}")
-    forms = group_into_sets((run.variant, (run.seed is not None, run.repeat is not None)) for run in loaded.runs)
+def _read_stated_cells(
+    description: StudyDescription, opener: FileOpener, reading: StudyReading
+) -> tuple[list[StudyCell], dict[str, str], ImportMetadata]:
+    """The runs, minrl's names of their metrics, and what the study file declares about them."""
+    values = StatedValues(description.until, reading.counts)
+    for source in description.sources:
+        values.add(place_rows(source, read_source_tables(source, opener, reading.counts), reading.counts))
+    keyed = values.build_pieces()
+    run_keys = list(dict.fromkeys(key for key, _ in keyed))
+    forms = group_into_sets((key.variant, (key.seed is not None, key.repeat is not None)) for key in run_keys)
     if mixed := next((name for name, kinds in forms.items() if len(kinds) > 1 or (True, True) in kinds), None):
         raise ConfigError(
-            f"{description.file}: the runs of {mixed} must all have a seed, or all a repeat, or neither: name the same "
-            "one in each source, and fill in or exclude empty cells"
+            f"the runs of {mixed} must all have a seed, or all a repeat, or neither: name the same one in each source, "
+            "and fill in or exclude empty cells"
         )
-    if len({tuple(name for name, _ in run.axes) for run in loaded.runs}) > 1:
-        raise ConfigError(f"{description.file}: all sources must have the same axis: use `set` where files lack it")
-    for run, loaded_run in loaded.runs.items():
-        if run.variant == description.untrained and any(len(steps) > 1 for steps, _ in loaded_run.curves.values()):
+    pieces = label_pieces(keyed, keeps_numbers=False)
+    logged = build_metric_names(pieces)
+    runs = join_run_pieces(pieces, lambda piece, name: logged[MetricKey(name, piece.split, piece.benchmark)])
+    if len(runs) < len(run_keys):
+        raise ConfigError("two runs differ only in the spelling of a variant or an axis: give them one with `rename`")
+    untrained = _check_runs(description, runs)
+    is_exact = sum(entry.variant == untrained for entry in runs) == 1
+    cells = finalize_runs(runs, untrained if is_exact else None, reading.notes, reading.study_warnings)
+    names, declared = name_stated_metrics(cells, values, logged)
+    if untrained is not None:
+        declared["base"] = untrained
+    reading.headline = describe_stated_headline(next(iter(values.metrics.values())), declared)
+    return cells, names, declared
+
+
+def _read_auto_cells(
+    description: StudyDescription, opener: FileOpener, reading: StudyReading
+) -> tuple[list[StudyCell], dict[str, str], ImportMetadata]:
+    """The runs, minrl's names of their metrics, and what these names and those of the variants show."""
+    runs, namer, only_benchmark = read_auto_runs(description, opener, reading)
+    runs = _drop_empty_runs(runs, reading.study_warnings)
+    if description.until is not None:
+        runs = [_truncate_run(entry, description.until, reading.notes) for entry in runs]
+    reference, declared = find_reference(runs, _check_runs(description, runs))
+    with_steps = [entry for entry in runs if entry.run.metrics]
+    for entry, run in zip(with_steps, mark_diverged_runs([entry.run for entry in with_steps]), strict=True):
+        entry.run = run
+    cells = finalize_runs(runs, reference, reading.notes, reading.study_warnings)
+    _check_step_units(cells)
+    names, of_metrics = name_auto_metrics(cells, namer.measured)
+    declared |= of_metrics
+    if only_benchmark:
+        declared["only_benchmark"] = only_benchmark
+    if averaged := [cell.run_id for cell in cells if cell.run.is_averaged]:
+        declared["averaged"] = averaged
+    if (main := description.main) is not None:
+        if main not in (logged := list(dict.fromkeys(key for cell in cells for key in cell.run.metrics))):
+            hint = f"{did_you_mean(main, logged)}; there are {join_truncated(logged, 12)}"
+            raise ConfigError(f"main: no run has the metric {main!r}{hint}")
+        declared["main"] = names.get(main, main)
+        declared.pop("benchmarks", None)
+    return cells, names, declared
+
+
+def read_auto_runs(
+    description: StudyDescription, opener: FileOpener, reading: StudyReading
+) -> tuple[list[JoinedRun], MetricNamer, str]:
+    """The joined logs of each run, what has named their metrics, and their benchmark if all have the same one."""
+    keyed: list[tuple[RunKey, RunPiece]] = []
+    notes, evaluated = list[str](), set[str]()
+    for source in description.sources:
+        added = list(read_auto_pieces(source, opener, reading.counts, notes))
+        evaluated |= {piece.benchmark for _, piece in added if piece.problems or source.format in EVALUATION_KINDS}
+        if any(piece.problems for _, piece in added):
+            notes.append(f"values are means over problems ({source.roles.get('problem', 'problem')})")
+        keyed += added
+    reading.notes += map(ImportNote, dict.fromkeys(notes))
+    pieces = label_pieces(keyed, keeps_numbers=True)
+    spellings, warnings = unify_variant_spellings(list(dict.fromkeys((piece.variant, piece.seed) for piece in pieces)))
+    reading.study_warnings += warnings
+    pieces = [replace(piece, variant=spellings.get(piece.variant, piece.variant)) for piece in pieces]
+    only_benchmark = ""
+    if not has_several_benchmarks(pieces):
+        only_benchmark = min(evaluated) if len(evaluated) == 1 else ""
+        pieces = [replace(piece, benchmark="") for piece in pieces]
+    namer, newest = MetricNamer(pieces), any(source.repeats == "last" for source in description.sources)
+    return join_run_pieces(keep_one_attempt_per_run(pieces, newest, reading.warnings), namer), namer, only_benchmark
+
+
+def _check_runs(description: StudyDescription, runs: Sequence[JoinedRun]) -> str | None:
+    """Raises `ConfigError` if the runs do not fit the keys for the whole study. Returns the stated untrained model."""
+    variants = list(dict.fromkeys(entry.variant for entry in runs))
+    for key in ("baseline", "untrained"):
+        if (name := getattr(description, key)) is not None and sanitize_label(name) not in variants:
+            hint = f"{did_you_mean(name, variants)}; there are {join_truncated(variants, 12)}"
+            raise ConfigError(f"{key}: no run has the variant {name!r}{hint}")
+    if len({tuple(entry.axes) for entry in runs}) > 1:
+        raise ConfigError("all sources must have the same axis: use `set` where files lack it")
+    untrained = description.untrained and sanitize_label(description.untrained)
+    if any(entry.variant == untrained and entry.run.has_curves for entry in runs):
+        raise ConfigError(f"untrained: {untrained} has values at several steps: remove this key")
+    return untrained
+
+
+def _drop_empty_runs(runs: Sequence[JoinedRun], study_warnings: list[str]) -> list[JoinedRun]:
+    """Leaves out runs without a seed whose variant has no values. Raises `ConfigError` if no run has any."""
+    measured = {entry.variant for entry in runs if entry.keys}
+    if not measured:
+        subject = f"{runs[0].run.source}: the run {runs[0].run.name!r} has" if len(runs) == 1 else "all runs have"
+        raise ConfigError(f"{subject} no metric: there is nothing to compare")
+    empty = [entry for entry in runs if entry.variant not in measured and entry.seed is None and not entry.run.unused]
+    if empty:
+        study_warnings.append(
+            f"left out runs without any metric: {join_truncated([entry.run.name for entry in empty], 12)}"
+        )
+    return [entry for entry in runs if not any(entry is other for other in empty)]
+
+
+def _truncate_run(entry: JoinedRun, until: int, notes: list[ImportNote]) -> JoinedRun:
+    """The run up to this step, without the final results of a longer one."""
+    run = entry.run
+    metrics = {
+        key: (steps[steps <= until], values[steps <= until])
+        for key, (steps, values) in run.metrics.items()
+        if steps[0] <= until
+    }
+    if run.metrics and not metrics:
+        raise ConfigError(f"--until {until}: the run {run.name!r} begins later, at step {run.first_step}")
+    if entry.finals and run.last_step > until:
+        notes.append(ImportNote(f"final results of runs that are longer than {until} steps are left out"))
+    if run.last_step <= until:
+        return entry
+    scores: dict[str, ScoresByStep] = {
+        key: {step: result for step, result in by_step.items() if step is not None}
+        for key, by_step in entry.scores.items()
+    }
+    return replace(entry, run=replace(run, metrics=metrics), finals={}, scores=scores)
+
+
+def _check_step_units(cells: Sequence[StudyCell]) -> None:
+    """Raises `ConfigError` if runs count steps in different units (updates, samples or tokens).
+
+    Such runs have equally many points, but very different last steps.
+    """
+    for length, equally_long in group_into_lists((_max_curve_length(cell.run), cell) for cell in cells).items():
+        low, high = (pick(equally_long, key=lambda cell: cell.run.last_step) for pick in (min, max))
+        if length >= _MIN_CURVE_LENGTH and high.run.last_step >= _UNIT_FACTOR * max(low.run.last_step, 1):
             raise ConfigError(
-                f"{description.file}: untrained: {run.variant} has values at several steps: remove this key"
+                f"the runs count steps in different units: {low.label} has {length} points up to step "
+                f"{low.run.last_step}, {high.label} as many up to step {high.run.last_step}. Log both by the same "
+                "counter, or count the rows with `--step row`"
             )
 
 
-def _build_metric_names(loaded: LoadedStudyData) -> dict[MetricKey, str]:
-    """The name of each metric. It has its benchmark or condition in front only if there are several."""
-    metric_keys = sorted({key for run in loaded.runs.values() for key in (*run.curves, *run.finals)})
-    parts = group_into_sets(((key.name, key.split), key.part) for key in metric_keys)
-    names = {}
-    for key in metric_keys:
-        part = key.part if len(parts[key.name, key.split]) > 1 else ""
-        names[key] = escape_unprintable("/".join(filter(None, (key.split, part, key.name))))
-    return names
-
-
-def _is_accuracy(key: MetricKey, metric: StudyFileMetric) -> bool:
-    return key.name == "accuracy" and not key.split and metric.unit in (UNIT_SHARE, UNIT_PERCENT) and metric.better >= 0
-
-
-def _make_accuracy_key(key: MetricKey) -> str:
-    return keys.val_key(
-        keys.task_set_name(escape_unprintable(key.part).replace("/", "_")) if key.part else keys.VAL_ALL,
-        keys.average_at(1),
-    )
-
-
-def _build_joined_runs(loaded: LoadedStudyData, logged: Mapping[MetricKey, str]) -> list[JoinedRun]:
-    """Converts the loaded runs. Repeats are numbered in the order of their names."""
-    repeats = group_into_sets((key.variant, key.repeat or "") for key in loaded.runs)
-    numbers = {
-        name: {repeat: index for index, repeat in enumerate(sorted(names, key=lambda repeat: (len(repeat), repeat)))}
-        for name, names in repeats.items()
-    }
-    texts = normalize_axis_values(value for key in loaded.runs for _, value in key.axes)
-
-    def build_run(key: RunKey, loaded_run: LoadedRun) -> JoinedRun:
-        settings = _select_run_settings(loaded_run)
-        run = LoggedRun(
-            sanitize_label(key.variant),
-            format_relative_path(loaded_run.file),
-            settings,
-            {logged[metric]: value for metric, value in loaded_run.curves.items()},
-        )
-        return JoinedRun(
-            sanitize_label(key.variant),
-            key.seed if key.repeat is None else numbers[key.variant][key.repeat],
-            {to_unreserved_axis_name(name): texts[value] for name, value in key.axes},
-            run,
-            {logged[metric]: value for metric, value in loaded_run.finals.items()},
-            {
-                logged[metric]: frozenset(list(by_step.values())[-1].ids)
-                for metric, by_step in loaded_run.scores.items()
-            },
-            {logged[metric]: by_step for metric, by_step in loaded_run.scores.items()},
-            is_numbered=key.repeat is not None,
-        )
-
-    runs = [build_run(key, loaded_run) for key, loaded_run in loaded.runs.items()]
-    if len({(entry.variant, entry.seed, *entry.axes.values()) for entry in runs}) < len(runs):
-        raise ConfigError("two runs differ only in the spelling of a variant or an axis: give them one with `rename`")
-    return runs
-
-
-def _build_metric_metadata(
-    description: StudyDescription, loaded: LoadedStudyData, names: Mapping[MetricKey, str]
-) -> ImportMetadata:
-    """The main metric or its benchmarks, and the unit and direction of each metric."""
-    first = next(iter(loaded.metrics))
-    main = {key.part: name for key, name in names.items() if key.name == first and not key.split}
-    if not main or (len(main) > 1 and "" in main):
-        raise ConfigError(
-            f"{description.file}: the main metric {first} needs held-out values, either all with a benchmark or all "
-            "without: name another one first, or rename it in one of the sources"
-        )
-
-    def get_unit_and_direction(metric: StudyFileMetric) -> StatedMetric:
-        return {
-            "unit": OF_SHARES if metric.unit in (UNIT_SHARE, UNIT_PERCENT) else metric.unit,
-            "better": metric.better,
-        }
-
-    by_name = {name: get_unit_and_direction(loaded.metrics[key.name]) for key, name in names.items()}
-    if len(main) > 1:
-        by_name[BENCHMARK_MEAN] = get_unit_and_direction(loaded.metrics[first])
-    main_entry: ImportMetadata = (
-        {"benchmarks": {escape_unprintable(part): name for part, name in main.items()}}
-        if len(main) > 1
-        else {"main": min(main.values())}
-    )
-    if len(main) == 1 and min(main):
-        main_entry["only_benchmark"] = escape_unprintable(min(main))
-    return main_entry | {"stated": {name: metadata for name, metadata in by_name.items() if any(metadata.values())}}
-
-
-def _describe_import(study: ImportedStudy, description: StudyDescription, loaded: LoadedStudyData) -> Iterator[str]:
-    metadata = study.metadata
-    first = next(iter(loaded.metrics.values()))
-    counts = loaded.ledger
-    origin = first.formula.removeprefix("{").removesuffix("}") if first.formula.count("{") == 1 else first.formula
-    headline = f"headline: {first.name}"
-    if origin != first.name:
-        headline += f" (from {origin})"
-    if "benchmarks" in metadata:
-        headline += f", the mean over {join_truncated(list(metadata['benchmarks']), 8)}"
-    yield headline
-    excluded = "".join(f"; {count:,} excluded by {key}" for key, count in counts.excluded.items())
-    files = pluralize(len(counts.read), "file")
-    yield f"as {description.file} describes: {files} with {counts.rows:,} rows, {counts.used:,} used{excluded}"
-    yield from _describe_skipped_files(counts)
-
-
-def _describe_skipped_files(counts: ImportCounts) -> Iterator[str]:
-    """Lists files with the same ending as the used ones first, because `files` may have missed them by mistake."""
-    suffixes = {file.suffix for file in counts.read}
-    unread = ((key, file) for file, key in counts.skipped.items() if file not in counts.read and file.stem != "study")
-    for key, files in group_into_lists(unread).items():
-        names = list(map(format_relative_path, sorted(files, key=lambda file: file.suffix not in suffixes)[:3]))
-        reason = "not matched by files" if key == UNMATCHED else f"excluded by {key}"
-        if len(files) > len(names):
-            names.append("...")
-        yield f"{pluralize(len(files), 'other file')} {reason}: {', '.join(names)}"
+def _max_curve_length(run: LoggedRun) -> int:
+    return max((len(steps) for steps, _ in run.metrics.values()), default=0)

@@ -1,7 +1,8 @@
 """The rows of all files of one source as one table, which knows where each row is from."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from copy import copy
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -10,27 +11,47 @@ import pandas as pd
 
 from minrl.analysis.imports.formats.sheet import format_relative_path
 from minrl.analysis.imports.groups import Mask, TextColumn, compute_group_ids, group_into_lists
-from minrl.analysis.imports.numbers import parse_numeric_column, strip_spread
-from minrl.analysis.imports.study_file.rows import FileTable
+from minrl.analysis.imports.numbers import parse_numeric_column, parse_seed, strip_spread
+from minrl.analysis.imports.study_file.description import Assignment
 from minrl.analysis.imports.study_file.templates import compile_template, fill_template, list_placeholders
 from minrl.analysis.runs.stores.history import Floats, Ints
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.values import format_scalar, is_lossless_to_format, join_truncated
 
+FINAL = "final"  # in a column of steps
+# The steps of rows whose cell is empty or `FINAL`. Real steps may be negative.
+NO_STEP, FINAL_STEP = -(2**62), 1 - 2**62
 _MAX_LISTED = 12
 _MAX_DISTINCT_VALUES = 100  # when columns are sorted by their number of values, larger numbers count as this one
+
+
+@dataclass(frozen=True)
+class FileTable:
+    """A table of a file. The index of `rows` is each row's number in it.
+
+    settings: columns with one value for all rows. fixed: those that the study file has set.
+    names: what the key ``assign`` may call it.
+    """
+
+    file: Path
+    rows: pd.DataFrame
+    settings: Mapping[str, str]
+    fixed: frozenset[str]
+    names: tuple[str, ...]
 
 
 class StudyFileRows:
     """The rows of all files of one source.
 
     logged: the columns that the files have. The others are settings or placeholders, one value for each file.
+    table_of, position: for each row, the number of its table, and its place there.
     """
 
     def __init__(self, tables: Sequence[FileTable]) -> None:
         self._tables, sizes = tables, [len(table.rows) for table in tables]
         self._frame = pd.concat([table.rows for table in tables])
-        self._table_of = np.repeat(np.arange(len(tables)), sizes)
+        self.table_of = np.repeat(np.arange(len(tables)), sizes)
+        self.position = np.concatenate(list(map(np.arange, sizes)))
         self._settings = dict.fromkeys(name for table in tables for name in table.settings)
         self._cells: dict[str, TextColumn] = {}
         self.logged = [str(name) for name in self._frame.columns if name not in self._settings]
@@ -46,7 +67,7 @@ class StudyFileRows:
         return list(dict.fromkeys([*self.logged, *self._settings, *self._cells]))
 
     def get_file(self, row: int) -> Path:
-        return self._tables[int(self._table_of[row])].file
+        return self._tables[int(self.table_of[row])].file
 
     def describe_row(self, row: int) -> str:
         return f"{format_relative_path(self.get_file(row))} (row {self._frame.index[row]})"
@@ -59,8 +80,11 @@ class StudyFileRows:
         )
 
     def select_rows(self, rows: Mask) -> StudyFileRows:
+        if rows.all():
+            return self
         selected = copy(self)
-        selected._frame, selected._table_of = self._frame[rows], self._table_of[rows]
+        selected._frame, selected.table_of = self._frame[rows], self.table_of[rows]
+        selected.position = self.position[rows]
         selected._cells = {name: cells.select_rows(rows) for name, cells in self._cells.items()}
         return selected
 
@@ -81,8 +105,8 @@ class StudyFileRows:
             codes, values = pd.factorize(self._frame.get(name, pd.Series(index=range(len(self)))))
             texts = list(map(_cell_to_text, values))
             if name in self._settings:
-                is_set = np.array([name in table.settings for table in self._tables])[self._table_of]
-                codes = np.where(is_set, len(texts) + self._table_of, codes)
+                is_set = np.array([name in table.settings for table in self._tables])[self.table_of]
+                codes = np.where(is_set, len(texts) + self.table_of, codes)
                 texts += [_cell_to_text(table.settings.get(name)) for table in self._tables]
             self._cells[name] = TextColumn.from_codes(codes, texts)
         return self._cells[name]
@@ -115,6 +139,28 @@ class StudyFileRows:
             rows = rows.with_column(field, TextColumn.from_codes(cells.codes, values))
         return rows, np.array([*(match is None for match in matches), True])[cells.codes]
 
+    def assign_cells(self, rules: Sequence[Assignment]) -> StudyFileRows:
+        """Applies the key ``assign``. Of several rules that set a cell, the last one counts."""
+        columns = {name: self.get_text_column(name, "assign") for rule in rules for name in rule.where}
+        groups, first_rows = self.group_rows_by(list(columns.values()), self.table_of)
+        by_form = group_into_lists((tuple(rule.where), index) for index, rule in enumerate(rules))
+        by_key = group_into_lists(((rule.file, *rule.where.items()), index) for index, rule in enumerate(rules))
+        assigned: list[dict[str, str | None]] = []
+        for row in first_rows:
+            forms = [[(name, columns[name].get_text(row)) for name in form] for form in by_form]
+            files = (None, *self._tables[self.table_of[row]].names)
+            matching = sorted(index for file in files for form in forms for index in by_key.get((file, *form), ()))
+            assigned.append({name: text for index in matching for name, text in rules[index].cells.items()})
+        rows = self
+        for name in dict.fromkeys(name for rule in rules for name in rule.cells):
+            old = self.get_text_column(name) if name in self else TextColumn(np.full(len(self), -1), [])
+            is_set = np.array([name in cells for cells in assigned])[groups]
+            codes = np.where(is_set, len(old.texts) + groups, old.codes)
+            rows = rows.with_column(
+                name, TextColumn.from_codes(codes, [*old.texts, *(cells.get(name) for cells in assigned)])
+            )
+        return rows
+
     def mask_matching_rows(self, name: str, values: Sequence[str | None], key: str) -> Mask:
         """The rows with one of these values. Raises `ConfigError` for a value that no row has, as after a typo."""
         cells = self.get_text_column(name, key)
@@ -140,20 +186,16 @@ class StudyFileRows:
         return np.isin(cells.codes, matching_codes)
 
     def parse_integers(self, cells: TextColumn, role: str) -> Ints:
-        """Parses a column as integers, [num_rows], with -1 for empty cells."""
-        by_code = np.full(len(cells.texts) + 1, -1, np.int64)
-        for code in pd.unique(cells.codes):
-            if code >= 0:
-                text = format_scalar(cells.texts[code].lstrip("0") or "0")
-                if not (text.isascii() and text.isdecimal() and len(text) < 19):
-                    alternative = (
-                        "name the column as `repeat`" if role == "seed" else f"count the rows with `{role}: row`"
-                    )
-                    raise ConfigError(
-                        f"{self.describe_row(int((cells.codes == code).argmax()))} has the {role} "
-                        f"{cells.texts[code]!r}, which is no whole number: use `parse` or `rename`, or {alternative}"
-                    )
-                by_code[code] = int(text)
+        """Parses the seeds or the steps, [num_rows]. Empty cells give `NO_STEP`."""
+        by_code = np.full(len(cells.texts) + 1, NO_STEP, np.int64)
+        for code in pd.unique(cells.codes[cells.codes >= 0]):
+            if (number := _parse_integer(cells.texts[code], role)) is None:
+                alternative = "name the column as `repeat`" if role == "seed" else f"count the rows with `{role}: row`"
+                raise ConfigError(
+                    f"{self.describe_row(int((cells.codes == code).argmax()))} has the {role} "
+                    f"{cells.texts[code]!r}, which is no whole number: use `parse` or `rename`, or {alternative}"
+                )
+            by_code[code] = number
         return by_code[cells.codes]
 
     def holds_numbers(self, name: str) -> bool:
@@ -211,6 +253,17 @@ class StudyFileRows:
             if self.get_text_column(name).get_text(first_row) != self.get_text_column(name).get_text(second_row)
         ]
         return sorted(columns, key=lambda name: min(len(self.get_text_column(name).texts), _MAX_DISTINCT_VALUES))
+
+
+def _parse_integer(text: str, role: str) -> int | None:
+    if role == "step" and text == FINAL:
+        return FINAL_STEP
+    digits = text.removeprefix("-") if role == "step" else text
+    if not digits.isdecimal():
+        digits = format_scalar(digits.lstrip("0"))
+    if digits.isascii() and digits.isdecimal() and len(digits.lstrip("0")) < 19:
+        return -int(digits) if text.startswith("-") else int(digits)
+    return parse_seed(text) if role == "seed" else None
 
 
 def _cell_to_text(value: Any) -> str | None:

@@ -15,7 +15,7 @@ _WILDCARD = re.compile(r"(\{[^{}]+\}|\*\*/|\*)")
 _NUMERIC_FIELDS = ("seed", "step")
 _OPERATOR = re.compile(r"\s+([-+*/])\s+(?![^{]*\})")
 _NUMBER = re.compile(r"-?(\d+\.?\d*|\.\d+)(e-?\d+)?")
-_MAX_WILDCARDS = 12  # matching gets slow with more
+MAX_WILDCARDS = 12  # matching gets slow with more
 # What a placeholder and a star match in a path, in a name, and in a line of text.
 PATH_WILDCARDS, NAME_WILDCARDS, LINE_WILDCARDS = (r"[^/]+?", r"[^/]*?"), (r".+?", r".*?"), (r"[^\s,;|}]+", r".*?")
 
@@ -65,8 +65,8 @@ def compile_template(
     """
     fields: list[str] = []
     parts = _WILDCARD.split(template)
-    if len(parts) // 2 > _MAX_WILDCARDS:
-        raise ConfigError(f"{template!r} has more than {_MAX_WILDCARDS} placeholders: use fewer")
+    if len(parts) // 2 > MAX_WILDCARDS:
+        raise ConfigError(f"{template!r} has more than {MAX_WILDCARDS} placeholders: use fewer")
     for index, part in enumerate(parts):
         name = part[1:-1]
         if index % 2 == 0:

@@ -3,15 +3,15 @@
 import math
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import reduce
 from pathlib import Path
 
 from minrl.analysis.imports import DIVERGENCE_METRIC, LoggedRun
 from minrl.analysis.imports.detection.detect import read_trainer_logs
-from minrl.analysis.imports.detection.tables import parse_sheet
 from minrl.analysis.imports.formats import console
+from minrl.analysis.imports.formats.sheet import read_file_head
 from minrl.analysis.imports.metric_names import add_per_token_entropy, map_to_minrl_metric_names
-from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core.errors import ConfigError
 
 IMPORT_FORMAT_NAMES = {"trl": "trainer_state", "verl": "jsonl"}  # other kinds have the same names in `minrl import`
@@ -121,7 +121,7 @@ def _describe_non_finite_metric(run: LoggedRun) -> str | None:
 
 def _read_console_log(file: Path) -> LoggedRun:
     """The steps that a trainer has printed. Raises `ConfigError` if there are none."""
-    sheets, _ = console.FORMAT.read([file])
-    if not sheets or sheets[0].is_counted:
-        raise ConfigError(f"{file} has no line of verl's console logger, such as `step:1 - critic/rewards/mean:0.5`")
-    return parse_sheet(sheets[0], "console", ReadOptions()).pieces[0].run
+    if console.FORMAT.recognises(file, read_file_head(file)):
+        with suppress(ConfigError):  # its lines have no steps
+            return read_trainer_logs(file, "console")[0]
+    raise ConfigError(f"{file} has no line of verl's console logger, such as `step:1 - critic/rewards/mean:0.5`")

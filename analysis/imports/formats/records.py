@@ -31,56 +31,54 @@ def read_json_sheets(file: Path) -> list[Sheet]:
 
     Raises `ConfigError` if the file is neither JSON nor JSON lines, or if its keys are bare numbers.
     """
+    if not file.stat().st_size:  # the log of a run that has failed
+        return [Sheet([{}], file)]
     is_lines = file.suffix.lower() != ".json"
     documents = [document for document in read_json_documents(file) if isinstance(document, dict)]
-    records = _iter_keyed_records(documents[0]) if len(documents) == 1 else (("", row) for row in documents)
-    tables: dict[tuple[str, str], list[JsonRow]] = defaultdict(list)
-    for path, record in records:
+    records = _iter_keyed_records(documents[0]) if len(documents) == 1 else documents
+    tables: dict[str, list[JsonRow]] = defaultdict(list)
+    for record in records:
         if sum(map(str.isdecimal, record)) > 1 and all(key.isdecimal() or key == "name" for key in record):
             raise ConfigError(
                 f"{file} has numbers as keys, which may be seeds, steps or problems: name them with the key rows of a "
                 "study file"
             )
-        row, lists = flatten_json_object(record)
+        row, lists = _flatten_object(record)
         for name, rows in _iter_list_tables(row, lists, is_lines):
-            tables[name, path if name == _ARRAYS else f"{path}.{name}".lstrip(".")] += rows
+            tables[name] += rows
             # A count such as "correct": 94 only sums up the list's column of that name.
             row = {key: cell for key, cell in row.items() if not _is_count_of(key, cell, rows[0])}
-        tables["", path].append(row)
-    return [Sheet(rows, file, is_log=is_lines, part=name, json_path=path) for (name, path), rows in tables.items()]
+        tables[""].append(row)
+    return [Sheet(rows, file, is_log=is_lines, part=name) for name, rows in tables.items()]
 
 
 def _is_count_of(key: str, cell: object, item: JsonRow) -> bool:
     return type(cell) is int and key in item and is_result_metric(key)
 
 
-def _iter_keyed_records(content: JsonRow) -> Iterator[tuple[str, JsonRow]]:
-    """The objects in ``{"grpo": {"seed_0": {...}}}``, with these keys as columns. Other content is one record.
-
-    Each comes with its path, as the key ``rows`` of a study file has it.
-    """
+def _iter_keyed_records(content: JsonRow) -> Iterator[JsonRow]:
+    """The objects in ``{"grpo": {"seed_0": {...}}}``, with these keys as columns. Other content is one record."""
     children = {key: value for key, value in content.items() if isinstance(value, dict) and key != "config"}
     names = {key: value for key, value in content.items() if isinstance(value, str) or key in SEED_COLUMNS}
     matches = list(filter(None, map(_NUMBERED_KEY.fullmatch, children)))
     if matches and len(matches) == len(children) and len({match["prefix"] for match in matches}) == 1:
         column = "seed" if matches[0]["prefix"].startswith("seed") else "step"
-        template, values = f"{matches[0]['prefix']}{{{column}}}", [match["number"] for match in matches]
+        values = [match["number"] for match in matches]
     elif len(children) > 1 and any(is_method_name(key) and not is_metric_name(key) for key in children):
-        column, template, values = "name", "{name}", list(children)
+        column, values = "name", list(children)
     else:
         wrapper = next((key for key in _WRAPPER_KEYS if key in children), None)
         inner = list(_iter_keyed_records(children[wrapper])) if wrapper else []
-        if inner and inner[0][0]:
-            yield from ((f"{wrapper}.{path}", names | record) for path, record in inner)
+        if wrapper and inner[0] is not children[wrapper]:
+            yield from (names | record for record in inner)
         else:
-            yield "", content
+            yield content
         return
     for value, child in zip(values, children.values(), strict=True):
-        for path, record in _iter_keyed_records(child):
-            yield f"{template}.{path}".rstrip("."), names | record | {column: value}
+        yield from (names | record | {column: value} for record in _iter_keyed_records(child))
 
 
-def flatten_json_object(content: JsonRow) -> tuple[JsonRow, dict[str, list[Any]]]:
+def _flatten_object(content: JsonRow) -> tuple[JsonRow, dict[str, list[Any]]]:
     """The single values by column, and the lists by their dotted path. ``{"a": {"b": 1}}`` has the column ``a/b``."""
     row: JsonRow = {}
     lists: dict[str, list[Any]] = {}
@@ -90,7 +88,7 @@ def flatten_json_object(content: JsonRow) -> tuple[JsonRow, dict[str, list[Any]]
         if isinstance(value, dict):
             if len(value) > _MAX_NUMBERED_KEYS and all(map(str.isdecimal, value)):
                 continue
-            inner, inner_lists = flatten_json_object(value)
+            inner, inner_lists = _flatten_object(value)
             if key in _WRAPPER_KEYS and content.keys().isdisjoint(inner) and row.keys().isdisjoint(inner):
                 row |= inner
             else:
@@ -115,7 +113,7 @@ def _iter_list_tables(row: JsonRow, lists: dict[str, list[Any]], is_line: bool) 
         if SETTING_NAME.search(path):
             continue
         if all(isinstance(item, dict) for item in items):
-            yield path, [inherited | flatten_json_object(item)[0] for item in items]
+            yield path, [inherited | _flatten_object(item)[0] for item in items]
         elif set(map(type, items)) <= _SCALAR_TYPES - {str}:
             columns_by_length[len(items)][path] = items
     for columns in columns_by_length.values():

@@ -1,14 +1,22 @@
 """Reads the numbers that scripts print."""
 
+import gzip
 import re
+import shutil
+import tempfile
+import zlib
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from minrl.analysis.imports.formats import console
 from minrl.analysis.imports.formats.markdown import NUMBER_REGEX
 from minrl.analysis.imports.formats.sheet import Sheet
 from minrl.analysis.measures.name_words import HELD_OUT_WORDS, WORD_START, has_word, is_metric_name
-from minrl.core.limits import iter_file_lines
+from minrl.core.errors import ConfigError
+from minrl.core.limits import LimitError, iter_file_lines
+from minrl.core.tables.sizes import check_text_size
 from minrl.core.tables.text_files import iter_text_lines, name_file_in_errors
 
 _NOISE = re.compile(r"\x1b\[[0-9;]*[A-Za-z]|\d+%\|[^|]*\|[^\]]*\]|\d\d:\d\d:\d\d(?:[.,]\d+)?")
@@ -21,6 +29,8 @@ _MAX_LINE_CHARS = 2_000  # characters; longer lines are responses of a model
 
 def read_printed_metrics(file: Path) -> list[Sheet]:
     """Reads lines such as ``step 3 | reward=0.5 | acc: 25%``. Lines without a step need a study file."""
+    if file.suffix == ".gz":
+        return _read_gzip_log(file)
     rows: list[dict[str, Any]] = []
     for line in _iter_candidate_lines(file):
         if step := _STEP.search(line):
@@ -33,6 +43,23 @@ def read_printed_metrics(file: Path) -> list[Sheet]:
     with name_file_in_errors(file):
         next(iter_text_lines(file), None)  # a log in another encoding is an error, and not a file without numbers
     return []
+
+
+def _read_gzip_log(file: Path) -> list[Sheet]:
+    """Reads console output in a ``.gz`` file. Raises `ConfigError` if it is corrupted or too large."""
+    with tempfile.TemporaryDirectory() as folder:
+        plain = Path(folder, "unpacked.log")
+        try:
+            with gzip.open(file) as packed, open(plain, "wb") as copy:
+                check_text_size(packed, is_packed=True, is_lines=True)
+                packed.seek(0)
+                shutil.copyfileobj(packed, copy)
+        except LimitError as error:
+            raise LimitError(f"{file}: {error}") from None
+        except (OSError, EOFError, zlib.error) as error:
+            raise ConfigError(f"{file} cannot be unpacked: {error}") from error
+        sheets = console.FORMAT.read([plain])[0] or read_printed_metrics(plain)
+    return [replace(sheet, file=file) for sheet in sheets]
 
 
 def _iter_candidate_lines(file: Path) -> Iterator[str]:

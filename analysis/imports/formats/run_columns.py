@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 
 import pandas as pd
 
-from minrl.analysis.imports.detection.columns import SourceFrame
+from minrl.analysis.imports.formats.frame import SourceFrame
 from minrl.analysis.measures.name_words import (
     SETTING_NAME,
     STEP_COLUMNS,
@@ -25,25 +25,24 @@ _HAS_SEED = re.compile(WORD_START + r"(?:seed|s)[-_=: ]?\d+" + WORD_END, re.IGNO
 MeltedColumns = Mapping[str, tuple[str, str]]  # for each column that becomes rows: its run or seed, and its metric
 
 
-def melt_to_long_form(frame: SourceFrame, by_columns: bool = False) -> tuple[SourceFrame, str | None]:
+def melt_to_long_form(frame: SourceFrame, by_columns: bool = False) -> SourceFrame:
     """Turns columns such as ``seed 0`` or ``grpo-s0 - reward`` into rows with a `seed` or a `name`.
 
-    Also returns the key ``columns`` of a study file that does the same. by_columns: every column of numbers is a run.
+    Returns `frame` itself if it has no such columns. by_columns: every column of numbers is a run.
     Raises `ConfigError` for a chart of grouped runs, which has no seeds.
     """
     if by_columns:
         numeric = filter(frame.holds_numbers, frame.names)
         runs = [name for name in numeric if normalize_column_name(name) not in (*STEP_COLUMNS, "epoch", "seed")]
         melted = {name: (name, DEFAULT_METRIC) for name in runs}
-        return (_melt_columns(frame, "name", melted), "{name}") if melted else (frame, None)
+        return _melt_columns(frame, "name", melted) if melted else frame
     seeds = [match for name in frame.names if (match := _SEED_COLUMN.fullmatch(name))]
     if len(seeds) > 1 and frame.find_column(("seed",)) is None:
         melted = {match[0]: (match[1], DEFAULT_METRIC) for match in seeds}
-        return _melt_columns(frame, "seed", melted), seeds[0][0].removesuffix(seeds[0][1]) + "{seed}"
+        return _melt_columns(frame, "seed", melted)
     if frame.find_column((*VARIANT_COLUMNS, "name", "run", "run_name")) is None and (chart := _find_run_columns(frame)):
-        column, (run, _) = next(iter(chart.items()))
-        return _melt_columns(frame, "name", chart), "{name}" + column.removeprefix(run)
-    return frame, None
+        return _melt_columns(frame, "name", chart)
+    return frame
 
 
 def _find_run_columns(frame: SourceFrame) -> MeltedColumns:

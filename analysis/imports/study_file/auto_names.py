@@ -1,4 +1,4 @@
-"""Makes a study of joined runs: gives each a seed and a state, places values without a step, and checks it."""
+"""Finds out by their names what the metrics and variants of a study with ``metrics: auto`` mean."""
 
 import re
 from collections import defaultdict
@@ -8,111 +8,114 @@ from dataclasses import replace
 import numpy as np
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.detection.joining import JoinedRuns
-from minrl.analysis.imports.endings import mark_diverged_runs
-from minrl.analysis.imports.finishing import JoinedRun, finalize_runs, run_import_checks
-from minrl.analysis.imports.groups import group_into_lists, group_into_sets
+from minrl.analysis.imports.finishing import JoinedRun
+from minrl.analysis.imports.groups import group_into_sets
 from minrl.analysis.imports.metric_names import (
     list_metric_name_warnings,
     list_post_filter_results,
     map_to_minrl_metric_names,
 )
-from minrl.analysis.imports.pieces import ImportNote
-from minrl.analysis.imports.scores import ScoresByStep
-from minrl.analysis.imports.study import ImportedStudy, StudyCell, build_imported_study
+from minrl.analysis.imports.pieces import RunPiece
+from minrl.analysis.imports.study import StudyCell
 from minrl.analysis.measures.evaluation_settings import is_training_length
 from minrl.analysis.measures.headlines import MetricCategory, prefer_held_out
 from minrl.analysis.measures.name_words import (
     BENCHMARK_NAME,
-    SETTING_NAME,
+    HELD_OUT_WORDS,
+    TRAINING_WORDS,
     UNTRAINED_WORDS,
     get_metric_priority,
+    has_word,
+    is_accuracy_metric,
     is_method_name,
     is_result_metric,
+    join_with_slashes,
 )
 from minrl.analysis.measures.variant_names import find_shared_words, strip_shared_words
 from minrl.core import keys
-from minrl.core.errors import ConfigError
-from minrl.core.values import join_truncated
+from minrl.core.terminal import escape_unprintable
 from minrl.records.imported import ImportMetadata
 
-# Runs with the same number of points count steps in different units if their last steps differ by this factor.
-_UNIT_FACTOR = 8.0
-_MIN_CURVE_LENGTH = 5  # shorter curves are not checked for units
 _REFERENCE_NAMES = ("baseline", "sft", "baseline sft", "sft baseline")
 _HEADLINE_SHARE = 0.5  # a headline needs this share of the variants that the most widely logged result has
 
 
-def assemble_study(
-    name: str, joined: JoinedRuns, until: int | None = None, axes: Collection[str] = ()
-) -> tuple[ImportedStudy, list[str], list[ImportNote]]:
-    """The study, the import warnings, and notes. axes: those that the user has named.
+class MetricNamer:
+    """Names each metric of these pieces. It has its split and its benchmark in front only if that is needed.
 
-    Raises `ConfigError` if the runs do not form a study.
+    measured: benchmark and metric of each name so far that has a benchmark.
     """
-    study_warnings, notes = list(joined.study_warnings), list[ImportNote]()
-    runs = _drop_empty_runs(list(joined.runs.values()), study_warnings)
-    if until is not None:
-        runs = [_truncate_run(entry, until, notes) for entry in runs]
-    base = _find_untrained_variant(runs)
-    with_steps = [entry for entry in runs if entry.run.metrics]
-    for entry, run in zip(with_steps, mark_diverged_runs([entry.run for entry in with_steps]), strict=True):
-        entry.run = run
+
+    def __init__(self, pieces: Sequence[RunPiece]) -> None:
+        self.measured: dict[str, tuple[str, str]] = {}
+        with_split = {metric for piece in pieces if piece.split for metric in piece.run.metrics}
+        logged = [(metric, piece) for piece in pieces for metric in piece.run.metrics if metric in with_split]
+        named = group_into_sets((metric, piece.split) for metric, piece in logged if piece.split)
+        by_run = group_into_sets(((metric, piece.run_key, piece.has_steps), piece.split) for metric, piece in logged)
+        self._of_several_splits = {
+            metric for (metric, *_), splits in by_run.items() if len(splits) > 1 or len(named[metric]) > 1
+        }
+
+    def __call__(self, piece: RunPiece, metric: str) -> str:
+        split = piece.split if metric in self._of_several_splits else ""
+        if piece.split.lower() in TRAINING_WORDS and _is_bare_accuracy(metric):
+            split = "train"
+        key = escape_unprintable(join_with_slashes(split, piece.benchmark, metric))
+        if piece.benchmark:
+            self.measured[key] = (
+                escape_unprintable(piece.benchmark),
+                escape_unprintable(join_with_slashes(split, metric)),
+            )
+        return key
+
+
+def _is_bare_accuracy(metric: str) -> bool:
+    """Whether it is an accuracy whose name does not show that its problems are held out."""
+    return is_accuracy_metric(metric) and not has_word(metric, HELD_OUT_WORDS) and not BENCHMARK_NAME.search(metric)
+
+
+def has_several_benchmarks(pieces: Sequence[RunPiece]) -> bool:
+    """Whether a run has several. Otherwise, a dataset that differs between runs is a setting."""
+    by_run = group_into_sets((piece.run_key, piece.benchmark) for piece in pieces if piece.benchmark)
+    by_form = group_into_sets(
+        ((piece.run_key, piece.has_steps, metric), piece.benchmark)
+        for piece in pieces
+        if piece.run_key in by_run
+        for metric in piece.run.metrics
+    )
+    return any(len(benchmarks) > 1 for benchmarks in (*by_run.values(), *by_form.values()))
+
+
+def find_reference(runs: Sequence[JoinedRun], untrained: str | None) -> tuple[str | None, ImportMetadata]:
+    """The variant whose result applies to every seed and step, and what the study stores about it."""
+    base = untrained or _find_untrained_variant(runs)
+    if base is None:
+        return _find_reference_variant(runs), {}
     # In a table of final results, a variant with several seeds may be the usual configuration, and trained.
-    base_seeds = {entry.seed for entry in runs if entry.variant == base}
-    is_untrained = len(base_seeds) == 1 or not all(map(_has_one_step, runs))
-    cells = finalize_runs(
-        runs, (base if is_untrained else None) or _find_reference_variant(runs), notes, study_warnings
-    )
-    _check_step_units(cells)
-    evidence, settings, import_warnings = run_import_checks(cells, is_cut=until is not None)
+    if (
+        untrained
+        or len({entry.seed for entry in runs if entry.variant == base}) == 1
+        or not all(map(_has_one_step, runs))
+    ):
+        return base, {"base": base}
+    return _find_reference_variant(runs), {"baseline": base}
+
+
+def name_auto_metrics(
+    cells: Sequence[StudyCell], measured: Mapping[str, tuple[str, str]]
+) -> tuple[dict[str, str], ImportMetadata]:
+    """minrl's names of the metrics, and which of them may be the main result. measured: of the `MetricNamer`."""
     logged = [cell.run for cell in cells]
-    names, benchmarks = _map_metrics_and_benchmarks(
-        cells, joined.measured, map_to_minrl_metric_names(_drop_training_accuracy(logged))
-    )
-    metadata = ImportMetadata()
-    if not any(entry.has_seed for entry in runs):
-        metadata["has_seeds"] = False
-    if base is not None:
-        metadata["base" if is_untrained else "baseline"] = base
+    known = map_to_minrl_metric_names(_drop_training_accuracy(logged))
+    names, benchmarks = _map_metrics_and_benchmarks(cells, measured, known)
+    metadata = ImportMetadata(warnings=list_metric_name_warnings(logged))
     if benchmarks:
         metadata["benchmarks"] = benchmarks
-    if joined.only_benchmark:
-        metadata["only_benchmark"] = joined.only_benchmark
     if minor := _list_minor_metrics(cells, names):
         metadata["minor"] = minor
     if filtered := list_post_filter_results(logged):
         metadata["filtered"] = filtered
-    if averaged := [cell.run_id for cell in cells if cell.run.is_averaged]:
-        metadata["averaged"] = averaged
-    if guessed_axes := _list_guessed_axes(cells, axes):
-        metadata["guessed_axes"] = guessed_axes
-    metadata |= evidence | {"warnings": [*study_warnings, *evidence["warnings"], *list_metric_name_warnings(logged)]}
-    return (
-        build_imported_study(name, cells, settings, names, metadata),
-        [*joined.warnings, *import_warnings],
-        list(dict.fromkeys(notes)),
-    )
-
-
-def _drop_empty_runs(runs: Sequence[JoinedRun], study_warnings: list[str]) -> list[JoinedRun]:
-    """Leaves out runs without a seed whose variant has no values. Raises `ConfigError` if no run has any."""
-    measured = {entry.variant for entry in runs if entry.keys}
-    if not measured:
-        subject = f"{runs[0].run.source}: the run {runs[0].run.name!r} has" if len(runs) == 1 else "all runs have"
-        raise ConfigError(f"{subject} no metric: there is nothing to compare")
-    empty = [entry for entry in runs if entry.variant not in measured and entry.seed is None and not entry.run.unused]
-    if empty:
-        study_warnings.append(
-            f"left out runs without any metric: {join_truncated([entry.run.name for entry in empty], 12)}"
-        )
-    return [entry for entry in runs if not any(entry is other for other in empty)]
-
-
-def _list_guessed_axes(cells: Sequence[StudyCell], user_axes: Collection[str]) -> list[str]:
-    """The axes that the user has not named, and that are no known settings."""
-    spellings = {form for axis in user_axes for form in (axis, f"{axis}_name")}
-    return sorted({axis for cell in cells for axis in cell.axes if not SETTING_NAME.search(axis)} - spellings)
+    return names, metadata
 
 
 def _list_minor_metrics(cells: Sequence[StudyCell], names: Mapping[str, str]) -> list[str]:
@@ -122,27 +125,6 @@ def _list_minor_metrics(cells: Sequence[StudyCell], names: Mapping[str, str]) ->
     max_variants = max(map(len, variants_by_key.values()), default=0)
     min_variants = max(min(2, max_variants), _HEADLINE_SHARE * max_variants)
     return sorted(key for key, variants in variants_by_key.items() if len(variants) < min_variants)
-
-
-def _truncate_run(entry: JoinedRun, until: int, notes: list[ImportNote]) -> JoinedRun:
-    """The run up to this step, without the final results of a longer one."""
-    run = entry.run
-    metrics = {
-        key: (steps[steps <= until], values[steps <= until])
-        for key, (steps, values) in run.metrics.items()
-        if steps[0] <= until
-    }
-    if run.metrics and not metrics:
-        raise ConfigError(f"--until {until}: the run {run.name!r} begins later, at step {run.first_step}")
-    if entry.finals and run.last_step > until:
-        notes.append(ImportNote(f"final results of runs that are longer than {until} steps are left out"))
-    if run.last_step <= until:
-        return entry
-    scores: dict[str, ScoresByStep] = {
-        key: {step: result for step, result in by_step.items() if step is not None}
-        for key, by_step in entry.scores.items()
-    }
-    return replace(entry, run=replace(run, metrics=metrics), finals={}, scores=scores)
 
 
 def _has_one_step(entry: JoinedRun) -> bool:
@@ -189,25 +171,6 @@ def _find_reference_variant(runs: Sequence[JoinedRun]) -> str | None:
         if all(entry.seed is None and entry.keys and not entry.run.last_step for entry in variant_runs):
             return name
     return None
-
-
-def _check_step_units(cells: Sequence[StudyCell]) -> None:
-    """Raises `ConfigError` if runs count steps in different units (updates, samples or tokens).
-
-    Such runs have equally many points, but very different last steps.
-    """
-    for length, equally_long in group_into_lists((_max_curve_length(cell.run), cell) for cell in cells).items():
-        low, high = (pick(equally_long, key=lambda cell: cell.run.last_step) for pick in (min, max))
-        if length >= _MIN_CURVE_LENGTH and high.run.last_step >= _UNIT_FACTOR * max(low.run.last_step, 1):
-            raise ConfigError(
-                f"the runs count steps in different units: {low.label} has {length} points up to step "
-                f"{low.run.last_step}, {high.label} as many up to step {high.run.last_step}. Log both by the same "
-                "counter, or count the rows with `--step row`"
-            )
-
-
-def _max_curve_length(run: LoggedRun) -> int:
-    return max((len(steps) for steps, _ in run.metrics.values()), default=0)
 
 
 # --- benchmarks -------------------------------------------------------------------------------------------------------

@@ -11,14 +11,16 @@ import pandas as pd
 
 from minrl.analysis.imports.groups import TextColumn, compute_group_ids, group_into_lists
 from minrl.analysis.imports.numbers import is_missing, is_number, may_have_thousands_separator, parse_numeric_column
-from minrl.analysis.measures.name_words import VARIANT_COLUMNS, is_metric_name
+from minrl.analysis.measures.name_words import FINAL_WORDS, VARIANT_COLUMNS, is_metric_name
 from minrl.analysis.runs.stores.history import Floats, Ints
 from minrl.core.errors import ConfigError
 from minrl.core.tables import normalize_column_name
 from minrl.core.values import join_truncated
 
+ATTEMPT = "attempt"  # in place of a column: how often the step counter has started again
 MAX_LISTED_COLUMNS = 12
 _INTEGER_WITH_DECIMALS = re.compile(r"\d+\.0+")  # ``3.0``: spreadsheets write seeds like this
+_STEP = re.compile(r"(?:.*(?:step|checkpoint|ckpt|iter)[-_ =]?)?(\d{1,15})", re.IGNORECASE)
 
 
 class SourceFrame:
@@ -84,6 +86,30 @@ class SourceFrame:
             raise ConfigError(f"{self.describe_first_non_number(name)}: correct or empty it")
         return values[codes]
 
+    def parse_steps(self, name: str) -> Floats | None:
+        """The steps, also of ``checkpoint-100``. NaN for ``final``; None if the column has other values."""
+        if not pd.api.types.is_numeric_dtype(self.table[name]):
+            cells = self.table[name].unique()
+            if any(map(may_have_thousands_separator, cells)) and any(str(cell).strip().isdecimal() for cell in cells):
+                return None  # next to 500, the cell 1.000 is not step 1
+        steps = self.parse_numbers(name)
+        if steps is None:
+            codes, texts = self.get_text_column(name)
+            matches = list(map(_STEP.fullmatch, texts))
+            if not all(match or text.lower() in FINAL_WORDS for match, text in zip(matches, texts, strict=True)):
+                return None
+            steps = np.array([*(match and match[1] for match in matches), None], np.float64)[codes]
+        numbered = steps[~np.isnan(steps)]
+        are_whole = (numbered == np.round(numbered)).all() and np.abs(numbered).max(initial=0) < 2**53
+        return steps if are_whole else None
+
+    def with_attempts(self, step: str, identity: Iterable[str]) -> SourceFrame:
+        """Adds the column `ATTEMPT`, which numbers the runs that were written to one file, one after the other."""
+        steps, runs = pd.Series(self.parse_steps(step)), self.group_rows_by(identity)
+        goes_back = steps.groupby(runs).ffill().groupby(runs).diff().lt(0)
+        numbers = (goes_back & steps.le(steps.groupby(runs).transform("max") / 4)).groupby(runs).cumsum() + 1
+        return self.with_table(self.table.assign(**{ATTEMPT: [f"run{number}" for number in numbers]}))
+
     def describe_first_non_number(self, name: str) -> str:
         """Names the first cell that is not a number, in a column that has one."""
         cells = self.table[name].reset_index(drop=True).drop_duplicates()
@@ -133,7 +159,14 @@ class SourceFrame:
 
 
 def _clean_frame(frame: pd.DataFrame) -> pd.DataFrame:
-    """The table without the row numbers that pandas writes, and with text in place of lists and mappings."""
+    """The table without the row numbers that pandas writes, and with text in place of lists and mappings.
+
+    Also leaves out copies of the header, which a script writes again when it resumes.
+    """
+    if len(frame.columns) > 1 and not pd.api.types.is_numeric_dtype(frame.dtypes.iloc[0]):
+        is_header = (frame.iloc[:, 0] == frame.columns[0]) & (frame.iloc[:, 1] == frame.columns[1])
+        if is_header.any():
+            frame = frame[~is_header.to_numpy(dtype=bool, na_value=False)]
     unnamed = [name for name in frame.columns if str(name).startswith("Unnamed: ")]
     if (
         unnamed
