@@ -1,11 +1,10 @@
 """Reads the runs of other tools as a study.
 
-- `read_files` chooses between a study file and detection.
+- `read_files` takes the user's study file, or has `detection` propose one.
+- `study_file` reads what a study file describes. All values of a study come from there.
 - `formats` opens files and servers, and returns their rows or runs.
-- `study_file` reads what a study file describes.
-- `detection` guesses what files without a study file mean, and proposes a study file.
-- The other modules serve both ways. `finishing`, `endings`, `checks`, `metric_names` and `study` turn their runs into a
-  study, `summary` prints it, and `writing` saves it.
+- `finishing`, `endings`, `checks`, `metric_names` and `study` turn the runs into a study, `summary` prints it, and
+  `writing` saves it.
 
 This module has `LoggedRun`, the form in which all of them pass runs.
 

@@ -32,7 +32,7 @@ from minrl.records.imported import ImportMetadata
 
 @dataclass
 class JoinedRun:
-    """A run after detection or a study file has collected all its values.
+    """A run with the values of all its pieces.
 
     run: the curves. finals: the values without a step.
     problems: for each metric that is a mean over problems, their ids. scores: the result on each.
@@ -74,8 +74,7 @@ def run_import_checks(
     """Runs the checks. Returns entries for the study's metadata, the settings for the run table, and import warnings.
 
     is_cut: the user has dropped later steps with `until`.
-    is_described: a study file was read. It keeps numbers such as the count of problems as settings, while detection
-    makes them metrics.
+    is_described: a study file states the metrics. Other numbers, such as the count of problems, are then settings.
     """
     study_warnings, import_warnings, settings = check_imported_runs(cells)
     metadata = ImportMetadata(warnings=study_warnings)

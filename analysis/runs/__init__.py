@@ -305,6 +305,8 @@ class Runs:
         """What views call the variants and benchmarks."""
         if self.plan is None and self.pooled_from:
             return merge_display_names((source.display_names for source in self.pooled_from), self.variants)
+        if self.imported is not None:
+            return DisplayNames(**self.imported.get("display_names", {}))
         return read_display_names(self.plan)
 
     @cached_property

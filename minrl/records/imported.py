@@ -3,6 +3,8 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, NotRequired, TypedDict
 
+from minrl.records.plan import StoredDisplayNames
+
 
 class StatedMetric(TypedDict):
     unit: str
@@ -40,6 +42,7 @@ class ImportMetadata(TypedDict, total=False):
     # Variants
     base: str  # the one that is the untrained model
     baseline: str  # the one to compare with
+    display_names: StoredDisplayNames  # for variants and benchmarks, as in a plan
     guessed_axes: Sequence[str]  # the axes that only tell rows apart. Nothing shows that such rows are different runs
     luck: Mapping[str, Mapping[str, float]]  # by variant and endpoint, how much the choice of its values has added
 

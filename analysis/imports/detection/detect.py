@@ -22,9 +22,7 @@ from minrl.analysis.imports.formats.opener import FileOpener
 from minrl.analysis.imports.study import ImportedStudy, ImportResult
 from minrl.analysis.imports.study_file.description import STUDY_FILE_NAME, StudyDescription, parse_study_file
 from minrl.analysis.imports.study_file.study import StudyReading, read_auto_runs, read_described_study
-from minrl.analysis.imports.summary import list_main_metric_keys
-from minrl.analysis.measures.headlines import prefer_held_out
-from minrl.analysis.measures.name_words import SETTING_NAME, get_metric_priority
+from minrl.analysis.measures.name_words import SETTING_NAME
 from minrl.analysis.runs.read_options import ROW_NUMBER, ReadOptions
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.values import join_truncated
@@ -52,9 +50,6 @@ def detect_study(
     study, reading = read_described_study(_parse_proposal(content, folder), name, opener)
     guessed_axes = _list_guessed_axes(study, options)
     doubts = collect_detection_doubts(study, contents, selection, options, guessed_axes)
-    if any(doubt.is_of_headline for doubt in doubts) and "benchmarks" not in study.metadata:
-        content["main"] = _guess_main_metric(study)
-        study, reading = read_described_study(_parse_proposal(content, folder), name, opener)
     notes = collect_import_notes(selection, reading.notes)
     metadata = study.metadata.copy()
     if guessed_axes:
@@ -81,14 +76,6 @@ def _list_guessed_axes(study: ImportedStudy, options: ReadOptions) -> list[str]:
     """The axes that the user has not named, and that are no known settings."""
     spellings = {form for axis in options.axes for form in (axis, f"{axis}_name")}
     return sorted({axis for cell in study.cells for axis in cell.axes if not SETTING_NAME.search(axis)} - spellings)
-
-
-def _guess_main_metric(study: ImportedStudy) -> str:
-    """The metric that a draft shows, by its name in the files."""
-    logged = list(dict.fromkeys(key for cell in study.cells for key in cell.run.metrics))
-    return next(iter(list_main_metric_keys(study)), None) or prefer_held_out(
-        min(logged, key=get_metric_priority), logged
-    )
 
 
 def _check_options_used(contents: SourceContents, selection: FamilySelection, options: ReadOptions) -> None:

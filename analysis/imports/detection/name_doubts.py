@@ -21,12 +21,13 @@ _EVALUATION_SEED = re.compile(
     WORD_START + r"(?:eval|evaluation|test|sample|sampling|gen|generation|decode|decoding|inference|fewshot)[-_ ]?seed",
     re.IGNORECASE,
 )
-# How people tell repeated runs apart: a number, a letter, an id or a word.
+# How people tell repeated runs apart: a number, an id or a word.
 _REPEAT_WORD = re.compile(
-    r"(v|r|rs|sd|\w*seed|rng|try|take|exp|job|id|no|#)?\d+|[a-e]|(?=.*\d[a-z].*\d)[a-z\d]{6,}|\(\d+\)"
+    r"(r|rs|sd|\w*seed|rng|try|take|job|id|no|#)?\d+|(?=.*\d[a-z].*\d)[a-z\d]{6,}|\(\d+\)"
     r"|rerun|redo|again|retry|repeat|copy|first|second|third",
     re.IGNORECASE,
 )
+_VERSION_WORD = re.compile(r"(v|exp)\d+|[a-e]", re.IGNORECASE)  # these may do so if several variants have them
 # Settings of training and names of models, with their values. They are parts of a variant.
 _TRAINING_SETTING = re.compile(
     WORD_START
@@ -96,12 +97,13 @@ def check_variant_names(pieces: Sequence[FoundPiece]) -> Iterator[ImportDoubt]:
 
 def _find_names_of_one_variant(seeds: _SeedsByVariant) -> ImportDoubt | None:
     """Asks about names that differ in one word, if it may number runs, or if their seeds complement each other."""
-    complementary = []
+    complementary, num_versioned = [], 0
     for form, by_name in _group_by_form(seeds).items():
         names, words = tuple(by_name), list(filter(None, by_name.values()))
         recorded = [seed for name in names for seed in seeds[name]]
         is_numbered = all(map(_REPEAT_WORD.fullmatch if form else str.isdecimal, words))
-        if set(recorded) == {None} and is_numbered:
+        num_versioned += (is_versioned := bool(form) and all(map(_VERSION_WORD.fullmatch, words)))
+        if set(recorded) == {None} and (is_numbered or (is_versioned and num_versioned > 1)):
             return ImportDoubt(
                 f"are {_format_words(words)} in the names parts of the variants, or seeds or steps? {_STATE_IT}", names
             )
@@ -131,7 +133,7 @@ def _find_crossed_words(pieces: Sequence[FoundPiece]) -> ImportDoubt | None:
     if not crossed:
         return None
     words, forms = max(crossed, key=lambda pair: not any(map(is_method_name, pair[0])))
-    question = f"are {_format_words(words)} in the names parts of the variants, or conditions of the evaluation, seeds or steps?"
+    question = f"are {_format_words(words)} in the names parts of the variants, or conditions, seeds or steps?"
     affected = tuple(name for by_name in forms for rest in by_name for name in by_rest[rest])
     return ImportDoubt(f"{question} {_STATE_IT}", affected)
 

@@ -289,7 +289,7 @@ class _SourceWriter:
         return {"assign": list(rules.values())}
 
     def _find_template(self, texts: Sequence[str], roles: Sequence[str], wildcards: tuple[str, str]) -> str | None:
-        """A template such as ``{variant}-s{seed}`` that gives the text of each entry its labels; None if none is found."""
+        """A template such as ``{variant}-s{seed}`` that gives the text of each entry its labels, if there is one."""
         labels = [{role: entry.labels[role] or "" for role in roles} for entry in self._entries]
         if (
             not roles

@@ -20,6 +20,7 @@ _ACCURACY = re.compile(
 )
 _FLEXIBLE_MATCH = re.compile(r"flexible-extract|math_verify")  # the others need a fixed form, such as ``#### 42``
 _BY_PROBLEM_SUFFIX = " by problem"  # ends the part of a sheet with responses
+_MAX_COPIES_SHARE = 0.05  # so few copies make an interval at most 5% too narrow
 _STEP = re.compile(r"(?:checkpoint|ckpt|global_step|step|iter)[-_]?\d+")
 _SEED = re.compile(r"(?:seed|s)?[-_]?\d+")
 _EXPORT_FOLDER = re.compile(r"actor|huggingface|hf|(?:merged|final)(?:[-_](?:model|hf|checkpoint))?")  # last folders
@@ -52,6 +53,18 @@ class BenchmarkEvaluation:
 def select_accuracy_metrics(names: Collection[str]) -> list[str]:
     """The metrics whose names mean an accuracy or an exact match. Those that accept any form of answer are first."""
     return sorted(filter(_ACCURACY.fullmatch, names), key=lambda name: not _FLEXIBLE_MATCH.search(name))
+
+
+def merge_copies(rows: Sequence[JsonRow], texts: Sequence[object]) -> list[JsonRow]:
+    """Gives rows with the same text the `problem` of the first, because copies of a question are not independent.
+
+    Many benchmarks have a few copies. They stay apart, so that the mean is still the tool's result.
+    """
+    first_ids: dict[str, object] = {}
+    ids = [first_ids.setdefault(repr(text), row["problem"]) for row, text in zip(rows, texts, strict=True)]
+    if not all(texts) or not 1 < len(first_ids) < (1 - _MAX_COPIES_SHARE) * len({row["problem"] for row in rows}):
+        return list(rows)
+    return [row | {"problem": problem} for row, problem in zip(rows, ids, strict=True)]
 
 
 def infer_output_path(file: Path, folder: Path) -> Path:

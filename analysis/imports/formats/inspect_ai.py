@@ -18,6 +18,7 @@ from minrl.analysis.imports.formats.evaluations import (
     BenchmarkEvaluation,
     evaluations_to_sheets,
     infer_output_path,
+    merge_copies,
     parse_file_timestamp,
 )
 from minrl.analysis.imports.formats.json_rows import (
@@ -110,11 +111,15 @@ def _parse_evaluation(file: Path, log: JsonRow) -> BenchmarkEvaluation:
         if mean == "accuracy" and reducer in (None, "mean", "pass_at_1"):
             accuracies.append(name)
     accuracies.sort(key=lambda name: name != dict_or_empty(results.get("headline")).get("score"))
-    rows = [
-        values | {"problem": str(sample.get("id"))}
+    scored = [
+        (sample, values)
         for sample in _as_dict_list(log.get("samples"))
         if (values := _parse_sample_scores(dict_or_empty(sample.get("scores"))))
     ]
+    rows = merge_copies(
+        [values | {"problem": str(sample.get("id"))} for sample, values in scored],
+        [sample.get("input") and [sample.get(key) for key in ("input", "choices", "target")] for sample, _ in scored],
+    )
     model = (
         dict_or_empty(metadata.get("model_args")).get("model_path") or str(metadata.get("model", "")).partition("/")[2]
     )

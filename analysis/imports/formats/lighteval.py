@@ -13,6 +13,7 @@ from minrl.analysis.imports.formats.evaluations import (
     BenchmarkEvaluation,
     evaluations_to_sheets,
     infer_output_path,
+    merge_copies,
     parse_file_timestamp,
     select_accuracy_metrics,
 )
@@ -119,7 +120,11 @@ def _read_problem_rows(file: Path, prefix: str) -> list[JsonRow]:
     """One row for each problem. 0.8 has no ids, so the problem's text identifies it."""
     try:
         opened = parquet.ParquetFile(file)
-        columns = ["doc.id", "metric"] if "metric" in opened.schema_arrow.names else ["example", "metrics"]
+        columns = (
+            ["doc.id", "metric", "doc.query", "doc.choices"]
+            if "metric" in opened.schema_arrow.names
+            else ["example", "metrics"]
+        )
         metadata = opened.metadata
         size = sum(metadata.row_group(group).total_byte_size for group in range(metadata.num_row_groups))
         if size > limits.MAX_UNPACKED_BYTES or metadata.num_rows > limits.MAX_VALUES:
@@ -127,7 +132,7 @@ def _read_problem_rows(file: Path, prefix: str) -> list[JsonRow]:
         lines = opened.read(columns).to_pylist()
     except pa.ArrowException, OSError:
         raise ConfigError(f"{file} is not a valid Parquet file: copy it again, or remove it") from None
-    rows = []
+    rows, texts = [], []
     for index, line in enumerate(lines):
         problem = (
             hash_prompt_to_id(line["example"])
@@ -136,7 +141,9 @@ def _read_problem_rows(file: Path, prefix: str) -> list[JsonRow]:
         )
         if values := select_numeric_fields(dict_or_empty(line.get(columns[1]))):
             rows.append(values | {"problem": f"{prefix}{problem}"})
-    return rows
+            doc = dict_or_empty(line.get("doc"))
+            texts.append(doc.get("query") and (doc["query"], doc.get("choices")))
+    return merge_copies(rows, texts)
 
 
 FORMAT = ToolFormat("lighteval", _is_lighteval_file, _read_lighteval_files)

@@ -15,6 +15,7 @@ from minrl.analysis.imports.formats.evaluations import (
     BenchmarkEvaluation,
     evaluations_to_sheets,
     infer_output_path,
+    merge_copies,
     parse_file_timestamp,
     select_accuracy_metrics,
 )
@@ -32,6 +33,7 @@ from minrl.core.errors import ConfigError
 _RESULTS = re.compile(rb'\W*"results"\s*:\s*\{\s*"[^"]+"\s*:\s*\{')
 _METRIC = re.compile(rb'"[\w@-]+,[\w@-]+"\s*:')
 _SAMPLES = re.compile(rf"samples_(?P<task>.+?)(?:_{TIMESTAMP_REGEX})?\.jsonl")
+_ID = re.compile(r"(^|_)(u?id|idx|index)$", re.IGNORECASE)
 # The harness takes the first of these arguments.
 _MODEL_ARGUMENTS = ("peft", "delta", "pretrained", "model", "path", "engine")
 
@@ -167,6 +169,7 @@ def _list_filter_names(content: JsonRow, task: str) -> list[str]:
 def _read_problem_rows(file: Path, prefix: str, filters: Sequence[str]) -> list[JsonRow]:
     """One row for each problem. The file has a line for each problem and filter; 0.4.5 does not name the filter."""
     rows: dict[str, JsonRow] = {}
+    texts: dict[str, JsonRow] = {}
     seen: Counter[str] = Counter()
     for line in read_jsonl_objects(file):
         problem = f"{prefix}{line.get('doc_id')}"
@@ -179,11 +182,12 @@ def _read_problem_rows(file: Path, prefix: str, filters: Sequence[str]) -> list[
         else:
             default_filter = "none"
         values = select_numeric_fields(line, without=("doc_id", "target"))
+        texts[problem] = {key: text for key, text in dict_or_empty(line.get("doc")).items() if not _ID.search(key)}
         row = rows.setdefault(problem, {"problem": problem})
         row |= {
             _format_metric_name(key, str(line.get("filter", default_filter))): value for key, value in values.items()
         }
-    return list(rows.values())
+    return merge_copies(list(rows.values()), list(texts.values()))
 
 
 FORMAT = ToolFormat("lm_eval", _is_lm_eval_file, _read_lm_eval_files)

@@ -17,6 +17,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.limits import MAX_IMPORTED_YAML_BYTES
 from minrl.core.schemas import DIALECT, Schema, check_schema, mapping_with_keys, one_of
 from minrl.core.tables.text_files import name_file_in_errors
+from minrl.core.terminal import escape_unprintable
 from minrl.core.values import UnquotedScalar, parse_scalar, read_yaml
 
 STUDY_FILE_NAME = "study.yaml"
@@ -36,6 +37,7 @@ _TEXT = _CELL | {"minLength": 1}
 _TEXTS: dict[str, Any] = _TEXT | {"type": [*_CELL["type"], "array"], "items": _TEXT | {"type": _SCALAR_TYPES}}
 _TEXT_MAPPING: Schema = {"type": "object", "additionalProperties": {"type": _SCALAR_TYPES}}
 _CELLS: Schema = {"type": "object", "additionalProperties": _CELL}
+_NAMES: Schema = {"type": "object", "additionalProperties": {"type": "string", "minLength": 1, "maxLength": 80}}
 _FILTER: Schema = {"type": "object", "additionalProperties": {"type": _TEXTS["type"], "items": _CELL}}
 _OF_METRIC = {"from": _CELL, "where": _FILTER, "unit": _CELL, "better": one_of(["higher", "lower", None])}
 _METRIC: Schema = {
@@ -61,8 +63,8 @@ SOURCE_KEYS = {
     "ignore": StudyFileKey('["logs/old*"]', "minrl skips these paths, even if they match `files`.", _TEXTS),
     "format": StudyFileKey(
         "lm_eval",
-        "The format of the files: `table`, `json`, `records`, `text`, `printed`, or the name of a tool as for `--kind`. "
-        "By default, the suffix gives the format. A `table` with an unknown suffix is read as CSV.",
+        "The format of the files: `table`, `json`, `records`, `text`, `printed`, or the name of a tool as for "
+        "`--kind`. By default, the suffix gives the format. A `table` with an unknown suffix is read as CSV.",
         _TEXT,
     ),
     "experiment": StudyFileKey(
@@ -210,7 +212,6 @@ SOURCE_KEYS = {
     ),
 }
 STUDY_LEVEL_KEYS = {
-    "main": StudyFileKey("val_accuracy", "With `metrics: auto`, the metric that is the main result.", _TEXT),
     "baseline": StudyFileKey(
         "grpo", "minrl compares the other variants with this one, unless you choose another with `--against`.", _TEXT
     ),
@@ -224,9 +225,14 @@ STUDY_LEVEL_KEYS = {
         "minrl leaves out all values after this step.",
         {"type": ["integer", "string", "null"], "minimum": 0, "pattern": r"^\d+$"},
     ),
+    "display_names": StudyFileKey(
+        "{variants: {grpo: GRPO}, benchmarks: {gsm8k: GSM8K}}",
+        "[Names for readers](publishing.md#display-names), in all tables and figures.",
+        mapping_with_keys({"variants": _NAMES, "benchmarks": _NAMES}),
+    ),
     "sources": StudyFileKey(
         "[{files: a.csv}, {files: b.json}]",
-        "A list with one entry for each kind of file. An entry can have the keys above `main`. "
+        "A list with one entry for each kind of file. An entry can have the keys above `baseline`. "
         "Keys outside the list are defaults for all entries.",
         {"type": "array", "minItems": 1},
     ),
@@ -322,17 +328,19 @@ class StudyDescription:
     baseline: str | None = None
     untrained: str | None = None
     until: int | None = None
-    main: str | None = None
 
     def __post_init__(self) -> None:
         if len({source.is_auto for source in self.sources}) > 1:
             raise ConfigError(f"{self.file}: metrics must be {AUTO} in all sources, or in none")
-        if self.main is not None and not self.is_auto:
-            raise ConfigError(f"{self.file}: main needs `metrics: {AUTO}`: name the main result first under metrics")
 
     @property
     def is_auto(self) -> bool:
         return self.sources[0].is_auto
+
+    def get_display_names(self, section: str) -> dict[str, str]:
+        """Those of the ``variants`` or the ``benchmarks``. The first study file that names an id decides."""
+        sections = (content.get("display_names", {}).get(section, {}) for content in reversed(self.contents))
+        return {label: escape_unprintable(name) for names in sections for label, name in names.items()}
 
 
 def find_study_file(path: Path) -> Path | None:
@@ -383,7 +391,7 @@ def load_study_files(files: Sequence[Path], options: ReadOptions) -> StudyDescri
     by_file = {file: read_yaml(file, as_text=True, max_bytes=MAX_IMPORTED_YAML_BYTES) for file in files}
     parsed = [parse_study_file(_stringify_scalars(by_file[file]), file, options) for file in files]
     shared: dict[str, Any] = {}
-    for key in ("baseline", "untrained", "until", "main"):
+    for key in ("baseline", "untrained", "until"):
         if len(values := {getattr(study, key) for study in parsed} - {None}) > 1:
             raise ConfigError(f"{' and '.join(map(str, files))} differ in {key}: use the same value")
         shared[key] = next(iter(values), None)
@@ -401,12 +409,10 @@ def parse_study_file(content: Any, file: Path, options: ReadOptions | None = Non
         shared = {key: value for key, value in content.items() if key in SOURCE_KEYS}
         entries = content.get("sources", [{}])
         sources = tuple(_parse_source(shared | entry, file.parent) for entry in entries)
-        baseline, untrained, until, main = map(content.get, ("baseline", "untrained", "until", "main"))
+        baseline, untrained, until = map(content.get, ("baseline", "untrained", "until"))
     except ConfigError as error:
         raise ConfigError(f"{file}: {error}") from error
-    return StudyDescription(
-        str(file), sources, (content,), baseline, untrained, None if until is None else int(until), main
-    )
+    return StudyDescription(str(file), sources, (content,), baseline, untrained, None if until is None else int(until))
 
 
 def build_study_file_schema() -> Schema:

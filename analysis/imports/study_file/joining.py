@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 
 import numpy as np
 
@@ -89,8 +90,9 @@ def keep_one_attempt_per_run(all_pieces: Sequence[RunPiece], newest: bool, warni
         for start in sorted(by_start):
             kept = _drop_contradicted_attempts(by_start[start], newest, warnings)
             chosen += kept
-            logged = [metric for piece in kept if piece.run.has_curves for metric in piece.run.metrics]
-            if len(logged) > len(set(logged)):  # pieces with different metrics are no copies
+            curves = [piece.run for piece in kept if piece.run.has_curves]
+            logged = [(Path(run.source).suffix, metric) for run in curves for metric in run.metrics]
+            if len(logged) > len(set(logged)):  # logs of other metrics or formats are no copies
                 copied.append(_format_run_label(kept[0]))
     if copied:
         warnings.append(f"logs that agree in every shared value count as one run: {join_truncated(copied, 4, '; ')}")
@@ -114,7 +116,8 @@ def _drop_contradicted_attempts(attempts: Sequence[RunPiece], newest: bool, warn
             raise ConfigError(f"{count} runs are {_format_run_label(best)}: {examples}. {hint}")
         reason = "is newer" if newest else f"reached step {best.run.last_step}"
         warnings.append(
-            f"left out a run of {_format_run_label(piece)} that ended at step {piece.run.last_step}: another one {reason}"
+            f"left out a run of {_format_run_label(piece)} that ended at step {piece.run.last_step}: "
+            f"another one {reason}"
         )
     return [piece for piece in attempts if any(piece is other for other in kept)]
 

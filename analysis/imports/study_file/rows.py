@@ -275,7 +275,7 @@ def _explode_list_columns(row: JsonRow, used_columns: Collection[str], file: Pat
 
 
 def read_source_tables(source: StudyFileSource, opener: FileOpener, counts: ImportCounts) -> list[FileTable]:
-    """The tables of a source that states its metrics. A tool's format defines the columns step, problem and response."""
+    """The tables of a source that states its metrics. A tool's format defines step, problem and response."""
     tables = []
     for sheet, table in open_source(source, opener, counts):
         if sheet.run is not None:

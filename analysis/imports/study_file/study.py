@@ -34,8 +34,10 @@ from minrl.analysis.imports.study_file.stated_names import (
 from minrl.analysis.imports.study_file.stated_values import StatedValues
 from minrl.analysis.imports.summary import describe_main_metric, format_import_summary
 from minrl.analysis.measures.variant_names import sanitize_label
+from minrl.analysis.runs.read_options import ROW_NUMBER
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.values import join_truncated
+from minrl.records.display_names import HELD_OUT, DisplayNames, merge_display_names
 from minrl.records.imported import ImportMetadata
 
 # Runs with the same number of points count steps in different units if their last steps differ by this factor.
@@ -81,6 +83,8 @@ def read_described_study(
         metadata["has_seeds"] = False
     if description.baseline is not None:
         metadata["baseline"] = sanitize_label(description.baseline)
+    if display_names := _check_display_names(description, cells, metadata).to_dict():
+        metadata["display_names"] = display_names
     study = build_imported_study(name, cells, settings, names, metadata)
     reading.headline = reading.headline or describe_main_metric(study)
     return study, reading
@@ -136,12 +140,6 @@ def _read_auto_cells(
         declared["only_benchmark"] = only_benchmark
     if averaged := [cell.run_id for cell in cells if cell.run.is_averaged]:
         declared["averaged"] = averaged
-    if (main := description.main) is not None:
-        if main not in (logged := list(dict.fromkeys(key for cell in cells for key in cell.run.metrics))):
-            hint = f"{did_you_mean(main, logged)}; there are {join_truncated(logged, 12)}"
-            raise ConfigError(f"main: no run has the metric {main!r}{hint}")
-        declared["main"] = names.get(main, main)
-        declared.pop("benchmarks", None)
     return cells, names, declared
 
 
@@ -155,7 +153,8 @@ def read_auto_runs(
         added = list(read_auto_pieces(source, opener, reading.counts, notes))
         evaluated |= {piece.benchmark for _, piece in added if piece.problems or source.format in EVALUATION_KINDS}
         if any(piece.problems for _, piece in added):
-            notes.append(f"values are means over problems ({source.roles.get('problem', 'problem')})")
+            column = source.roles.get("problem", "problem")
+            notes.append(f"values are means over problems ({'rows' if column == ROW_NUMBER else column})")
         keyed += added
     reading.notes += map(ImportNote, dict.fromkeys(notes))
     pieces = label_pieces(keyed, keeps_numbers=True)
@@ -168,6 +167,22 @@ def read_auto_runs(
         pieces = [replace(piece, benchmark="") for piece in pieces]
     namer, newest = MetricNamer(pieces), any(source.repeats == "last" for source in description.sources)
     return join_run_pieces(keep_one_attempt_per_run(pieces, newest, reading.warnings), namer), namer, only_benchmark
+
+
+def _check_display_names(
+    description: StudyDescription, cells: Sequence[StudyCell], metadata: ImportMetadata
+) -> DisplayNames:
+    """The stated names. One that two ids share gets the id added. Raises `ConfigError` for an unknown id."""
+    known = {
+        "variants": list(dict.fromkeys(cell.variant for cell in cells)),
+        "benchmarks": list(filter(None, [*metadata.get("benchmarks", ()), metadata.get("only_benchmark"), HELD_OUT])),
+    }
+    stated = {section: description.get_display_names(section) for section in known}
+    for section, labels in known.items():
+        if unknown := next((label for label in stated[section] if label not in labels), None):
+            hint = f"{did_you_mean(unknown, labels)}; there are {join_truncated(labels, 12)}"
+            raise ConfigError(f"display_names.{section}: unknown {section.removesuffix('s')} {unknown!r}{hint}")
+    return merge_display_names([DisplayNames(**stated)], known["variants"])
 
 
 def _check_runs(description: StudyDescription, runs: Sequence[JoinedRun]) -> str | None:

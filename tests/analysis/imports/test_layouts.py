@@ -10,9 +10,9 @@ import pandas as pd
 import pytest
 
 from minrl import ConfigError, open_study
-from minrl.analysis.imports.detection.detect import detect_study
 from minrl.analysis.imports.read_files import write_detected_study_file
 from minrl.analysis.runs.read_options import ReadOptions
+from tests.analysis.imports.reading import read_and_describe
 
 # Accuracies on 20 problems. Curves rise to them at step 40, and stay there.
 RIGHT = {"grpo": (10, 11, 9), "dapo": (14, 12, 13)}
@@ -383,9 +383,13 @@ def test_a_layout_and_its_study_file_give_the_difference(tmp_path: Path, name: s
     files, (effect, pairs) = LAYOUTS[name]
     folder = write(tmp_path / "results", files)
     detected = open_study(folder, tmp_path / "runs")
-    file, printed = write_detected_study_file([str(folder)], ReadOptions())
-    assert "the same results" in printed[-1]
-    for study in (detected, open_study(file, tmp_path / "runs")):
+    file, _ = write_detected_study_file([str(folder)], ReadOptions())
+    described = open_study(file, tmp_path / "runs")
+    pd.testing.assert_frame_equal(
+        described.metrics.drop(columns="sweep", errors="ignore"),
+        detected.metrics.drop(columns="sweep", errors="ignore"),
+    )
+    for study in (detected, described):
         assert sorted(study.runs["variant"].str.lower().unique()) == ["dapo", "grpo"]
         table = study.table("grpo")
         assert (table.frame["effect"][0], table.frame["n"][0]) == (pytest.approx(effect), pairs)
@@ -417,4 +421,4 @@ def test_an_unclear_layout_is_a_draft_or_an_error(tmp_path: Path, name: str) -> 
         with pytest.raises(ConfigError, match=REJECTED[name]):
             open_study(folder, tmp_path / "runs")
     else:
-        assert detect_study([str(folder)], ReadOptions(), "study").doubts
+        assert read_and_describe(folder).doubts

@@ -12,6 +12,7 @@ import minrl
 from minrl.analysis.imports.read_files import write_detected_study_file
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core.errors import ConfigError
+from tests.analysis.imports.reading import read_and_describe
 
 
 def write(root, files):
@@ -151,6 +152,7 @@ CLEAR = {
             f"{run}-sea/metrics.csv": CURVE.format(n * n),
         }.items()
     },
+    "cells that are no numbers": {"a.csv": TIDY + "new,3,OOM\n"},
     "seeds in a column of names": {"a.csv": "model,accuracy\nx_seed0,0.1\nx_seed1,0.2\ny_seed0,0.4\ny_seed1,0.6\n"},
     "a final checkpoint": {
         f"{a}/{name}.json": {"acc": n * len(a) / 9} for a in ("x", "yy") for n, name in enumerate(("step_5", "final"))
@@ -168,9 +170,8 @@ def test_a_saved_description_gives_the_same_differences(tmp_path, name):
     root = write(tmp_path / "files", CLEAR[name])
     before = opened(root)
     assert "Draft" not in str(before.table().brief)
-    file, lines = write_detected_study_file([str(root)], ReadOptions())
+    file, _ = write_detected_study_file([str(root)], ReadOptions())
     assert file.name == "study.yaml"
-    assert "the same results" in lines[-1]
     after = opened(root)
     assert any("study.yaml" in line for line in after.reading)
     assert after.table().frame["effect"][0] == pytest.approx(before.table().frame["effect"][0])
@@ -182,27 +183,23 @@ IRREGULAR = {
     "repeats next to seeds": {
         f"{name}.csv": CURVE.format(at + 2) for at, name in enumerate(("x_run1", "x_run2", "y_seed0", "y_seed1"))
     },
+    "a metric with a control character": {"a.csv": TIDY.replace("accuracy", "loss\x1b")},
+    "files with stars and braces": {f"{name}.csv": CURVE.format(len(name)) for name in ("a*", "{b}", "ab c")},
     "models of some methods": {"a.csv": "method,model,seed,accuracy\nx,a,0,0.1\nx,b,0,0.2\ny,a,0,0.3\n"},
 }
 
 
-@pytest.mark.parametrize("name", [name for name in (*DOUBTFUL, *IRREGULAR) if name != "no seed"])
-def test_a_saved_draft_loads(tmp_path, name):
+@pytest.mark.parametrize("name", [*DOUBTFUL, *IRREGULAR])
+def test_a_saved_draft_has_the_same_runs_and_no_question(tmp_path, name):
     root = write(tmp_path / "files", (DOUBTFUL | IRREGULAR)[name])
-    detected = opened(root).runs
+    read_and_describe(root)
     write_detected_study_file([str(root)], ReadOptions())
-    assert len(opened(root).runs) == len(detected)
-
-
-@pytest.mark.parametrize(("files", "cause"), [(DOUBTFUL["no seed"], "seed"), ({"a.csv": TIDY + "new,3,OOM\n"}, "OOM")])
-def test_a_description_that_needs_a_decision_names_it(tmp_path, files, cause):
-    with pytest.raises(ConfigError, match=f"not saved.*{cause}"):
-        write_detected_study_file([str(write(tmp_path, files))], ReadOptions())
+    assert "Draft" not in str(opened(root).table().brief)
 
 
 def test_a_description_that_does_not_load_replaces_no_file(tmp_path):
-    root = write(tmp_path / "files", {"a.csv": TIDY.replace("accuracy", "loss\x1b"), "mine.yaml": "kept"})
-    with pytest.raises(ConfigError, match="loss"):
+    root = write(tmp_path / "files", {"a.csv": TIDY + "new,0,0.9\n", "mine.yaml": "kept"})
+    with pytest.raises(ConfigError, match="2 rows"):
         write_detected_study_file([str(root / "a.csv")], ReadOptions(), root / "mine.yaml", force=True)
     assert (len(list(root.iterdir())), (root / "mine.yaml").read_text()) == (2, "kept")
 
@@ -356,11 +353,12 @@ def test_a_column_that_groups_the_seeds_is_named(tmp_path):
     assert any("stage" in line for line in opened(write(tmp_path / "files", {"a.csv": "\n".join(lines)})).warnings)
 
 
-def test_a_saved_description_counts_the_metrics_that_it_leaves_out(tmp_path):
+def test_a_saved_description_has_all_metrics(tmp_path):
     rows = [f"{method},{seed},0.5{seed},0.3,0.1" for method in ("grpo", "dapo") for seed in range(3)]
     (tmp_path / "scores.csv").write_text("\n".join(["method,seed,accuracy,entropy,kl", *rows]))
-    _, lines = write_detected_study_file([str(tmp_path)], ReadOptions())
-    assert "2 other metrics" in lines[-1]
+    file, _ = write_detected_study_file([str(tmp_path)], ReadOptions())
+    assert yaml.safe_load(file.read_text()) == {"files": "scores.csv", "variant": "method", "metrics": "auto"}
+    assert opened(file).metrics["key"].nunique() == 3
 
 
 def write_log(folder, header, rows):
@@ -370,11 +368,10 @@ def write_log(folder, header, rows):
 
 
 @pytest.mark.parametrize("header", ["train_loss,val_loss", "loss,test_loss", "accuracy,val_accuracy", "acc,eval/acc"])
-def test_a_draft_proposes_and_shows_the_held_out_metric(tmp_path, header):
+def test_a_draft_shows_the_held_out_metric(tmp_path, header):
     study = opened(write_log(tmp_path, header, ["1,0.9,0.2{}", "2,0.9,0.2{}"]))
     brief = study.table("a").brief
     assert brief.answer.startswith("Draft")
-    assert f": {header.split(',')[1]}}}" in "".join(brief.table)
     assert "+0.03" in brief.table[-1] or "+3.0" in brief.table[-1]
 
 

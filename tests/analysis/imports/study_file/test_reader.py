@@ -9,14 +9,17 @@ import pytest
 import yaml
 
 import minrl
+from minrl.analysis.imports.formats.opener import FileOpener
 from minrl.analysis.imports.study_file.description import (
     KEYS,
     build_study_file_schema,
     load_study_files,
     parse_study_file,
 )
-from minrl.analysis.imports.study_file.reader import load_study_data
+from minrl.analysis.imports.study_file.study import read_described_study
+from minrl.analysis.runs.archive import read_archive
 from minrl.analysis.runs.read_options import ReadOptions
+from minrl.analysis.runs.source import imported_archive_path
 from minrl.core.errors import ConfigError
 from minrl.sweeps.file import schema as spec_schema
 from minrl.sweeps.file.spec import find_sweep_file, list_built_in_sweeps
@@ -91,6 +94,22 @@ LAYOUTS = {
         {"a.csv": "x\n5\n", "out/a/checkpoint-4/trainer_state.json": {"log_history": [{"step": 4, "y": 1}]}},
         {("a", 0, "x", 4): 5, ("a", 0, "y", 4): 1},
     ),
+    "names that fit no pattern": (
+        "files: '*.csv'\nmetrics: x\nassign:\n- {file: a.csv, set: {variant: a, seed: 4}}\n"
+        "- {file: b.csv, where: {run: '7'}, set: {variant: b}}\n- {where: {run: null}, set: {seed: 5}}",
+        {"a.csv": "run,x\n7,1\n,2\n", "b.csv": "run,seed,x\n7,4,3\n"},
+        {("a", 4, "x", 1): 1, ("a", 5, "x", 1): 2, ("b", 4, "x", 1): 3},
+    ),
+    "all metrics, except settings and other rows": (
+        'files: "{variant}.csv"\nwhere: {lang: en}\nsettings: lr\nmetrics: auto',
+        {"a.csv": "step,lang,lr,x,y\n1,en,3,1,\n1,de,3,9,9\nfinal,en,3,2,5\n"},
+        {("a", 0, "x", 1): 1, ("a", 0, "x", 2): 2, ("a", 0, "y", 1): 5},
+    ),
+    "one of several tables": (
+        "files: r.md\ntables: 2\npivot: {m: v}\nmetrics: auto",
+        {"r.md": "|variant|x|\n|-|-|\n|a|9|\n\n|variant|m|v|\n|-|-|-|\n|a|x|1|\n|a|y|2|\n"},
+        {("a", 0, "x", 1): 1, ("a", 0, "y", 1): 2},
+    ),
     "the untrained model applies to every seed": (
         "files: a.csv\nuntrained: mean\nmetrics: x",
         {"a.csv": "variant,seed,x\nmean,,1\nbase,1,2\nbase,2,3\n"},
@@ -123,11 +142,36 @@ TABLE = "variant,seed,size,x\na,0,small,1\na,0,large,2\nb,0,small,3\nb,0,large,o
         ('parse: {size: "s{rest}"}', "'large'"),
         ("split: size", "held_out"),
         ("format: csvv", "csvv"),
+        ("settings: size", "settings needs `metrics: auto`"),
+        ("tables: other", "tables.*other"),
+        ("where: {size: small}\ndisplay_names: {variants: {c: C}}", "unknown variant 'c'"),
     ],
 )
 def test_errors_name_their_cause(tmp_path, lines, cause):
     with pytest.raises(ConfigError, match=f"study.yaml.*{cause}"):
         values(folder(tmp_path, f"files: a.csv\nmetrics: x\n{lines}", {"a.csv": TABLE}))
+
+
+@pytest.mark.parametrize(
+    ("lines", "cause"),
+    [("", "row 3 has a second result"), ("sources: [{axis: size}, {metrics: x}]", "auto in all sources, or in none")],
+)
+def test_errors_with_all_metrics(tmp_path, lines, cause):
+    with pytest.raises(ConfigError, match=cause):
+        values(folder(tmp_path, f"files: a.csv\nmetrics: auto\n{lines}", {"a.csv": TABLE}))
+
+
+def test_a_study_file_cannot_name_a_server(tmp_path):
+    with pytest.raises(ConfigError, match="matches no file"):
+        values(folder(tmp_path, "files: wandb:team/project\nformat: wandb\nmetrics: auto", {}))
+
+
+def test_display_names_stay_with_an_imported_study(tmp_path):
+    text = "files: a.csv\nmetrics: x\ndisplay_names: {variants: {new: Our method}}"
+    root = folder(tmp_path / "files", text, {"a.csv": scores((3.1, 3.9, 6))})
+    minrl.import_runs(root, "kept", tmp_path / "runs")
+    (stored,) = read_archive(imported_archive_path(tmp_path / "runs", "kept"))
+    assert stored.display_names.name_variants(["old", "new"]) == ["old", "Our method"]
 
 
 def test_an_accuracy_in_percent_needs_its_unit(tmp_path):
@@ -236,7 +280,9 @@ def test_names_and_order_change_no_number_and_rows_add_up(tmp_path, seed):
     found = []
     for at, (names, metric) in enumerate([("abc", "y"), (random.Random(seed).sample(NAMES, 3), METRICS[seed])]):
         count = random_study(root := tmp_path / str(at), seed, names, metric, order=at)
-        ledger = load_study_data(load_study_files([root / "study.yaml"], ReadOptions()), lambda _: False).ledger
+        ledger = read_described_study(load_study_files([root / "study.yaml"], ReadOptions()), "s", FileOpener())[
+            1
+        ].counts
         assert (ledger.rows, ledger.used, ledger.excluded) == (count, 27, {"where: language": 36, "until": 9})
         table = minrl.open_study(root, tmp_path / "runs").table(names[0]).frame.set_index("of")
         found.append(table.loc[[*names[1:]], ["effect", "low", "high", "p"]].to_numpy())

@@ -1,0 +1,178 @@
+"""A part of a name that may be a variant, a seed or a condition gives a draft. A clear name gives none."""
+
+import json
+
+import pytest
+
+from minrl import open_study
+from tests.analysis.imports.reading import read_and_describe
+from tests.analysis.imports.test_layouts import csv, curve, lines, state, write
+
+TIME = "2026-01-02T10-00-00.000000"
+
+
+def lm_eval(value):
+    return {
+        "results": {"gsm8k": {"exact_match,flexible-extract": value}},
+        "model_name_sanitized": "m",
+        "config": {"model_args": "pretrained=m"},
+    }
+
+
+def lighteval(value):
+    results = {"math_500|0": {"extractive_match": value}, "all": {"extractive_match": value}}
+    return {"config_general": {"lighteval_sha": "?", "model_name": "m"}, "results": results}
+
+
+def each_file(path, content):
+    return lambda values: {path.format(name): content(value) for name, value in values.items()}
+
+
+def printed(line):
+    return each_file("{}.log", lambda value: "".join(line % (step, value * step / 40) for step in (10, 20, 30, 40)))
+
+
+# Each gets the result of each run by its name, and gives the files.
+FINALS = {
+    "JSON": each_file("{}.json", lambda value: {"accuracy": value}),
+    "lm-eval": each_file(f"{{}}/m/results_{TIME}.json", lm_eval),
+    "lighteval": each_file(f"{{}}/results/m/results_{TIME}.json", lighteval),
+    "a spreadsheet": lambda values: {
+        "r.csv": "Model;Accuracy\n" + "".join(f"{n};{x:.0%}\n" for n, x in values.items())
+    },
+    "W&B's table": lambda values: {
+        "r.csv": csv({"Name": name, "State": "finished", "Runtime": 9, "eval/acc": x} for name, x in values.items())
+    },
+}
+CURVES = {
+    "verl": each_file("{}.jsonl", lambda x: lines(curve(x, "val-core/gsm8k/acc/mean@1"))),
+    "TRL": each_file("{}/checkpoint-40/trainer_state.json", state),
+    "OpenRLHF": printed("Global step %d: {'reward': %f}\n"),
+    "W&B's chart": lambda values: {
+        "r.csv": csv({"Step": n} | {f"{name} - eval/acc": x * n / 40 for name, x in values.items()} for n in (20, 40))
+    },
+}
+
+
+def grid(ends, seeds=""):
+    names = [variant + end for variant in ("grpo", "dapo") for end in ends.split(",")]
+    return [f"{name}_seed{seed}" for name in names for seed in seeds] or names
+
+
+def read_names(tmp_path, layouts, number, names):
+    """The tools take turns, because all read names in the same way."""
+    values = {name: (n + 10) / 100 for n, name in enumerate(names)}
+    return read_and_describe(write(tmp_path / "files", list(layouts.values())[number % len(layouts)](values)))
+
+
+# The names, and a word that the question must have.
+UNCLEAR_FINALS = [
+    (grid("_0shot,_5shot"), "5shot"),
+    (grid("-fewshot0,-fewshot8", "012"), "fewshot8"),
+    (grid(",_5-shot"), "5-shot"),
+    (["grpo_8shot", "dapo_0shot"], "8shot"),
+    (grid("_greedy,_temp0.6", "012"), "greedy"),
+    (grid("_T0.0,_T1.0"), "T1.0"),
+    (grid(",_maj@8", "012"), "maj@8"),
+    (grid("_cot,_direct", "012"), "cot"),
+    (grid("_maxlen4k,_maxlen32k"), "maxlen4k"),
+    (grid("_en,_de", "012"), "de, en"),
+    (grid("/easy,/hard", "012"), "easy, hard"),
+    (grid("_best,_last", "012"), "best, last"),
+    (grid("_epoch1,_epoch2", "012"), "epoch1"),
+    (grid("_100,_200", "012"), "100, 200"),
+    (grid("_a,_b,_c"), "a, b, c"),
+    (grid("_r1,_r2,_r3"), "r1"),
+    (grid("1,2,3"), "1, 2, 3"),
+    (grid("_42,_1234,_20250101"), "42"),
+    (grid("_eval_seed1,_eval_seed2,_eval_seed3"), "eval_seed"),
+    (grid("_seed0_fold,_seed1_fold", "789"), "two seeds"),
+    (["grpo_gsm8k", "dapo_math500"], "gsm8k"),
+    (["grpo_val_a", "dapo_test_a"], "test, val"),
+]
+UNCLEAR_CURVES = [
+    (grid("_0shot,_5shot", "012"), "5shot"),
+    (grid("_gsm8k,_math", "012"), "gsm8k"),
+    (grid("-v1,-v2,-v3"), "v1"),
+    (grid("_sd42,_sd43"), "sd42"),
+    (grid(",_rerun"), "rerun"),
+    (["grpo-3kx9a2bq", "grpo-8w1mm4zt", "dapo-p0d7e2ll", "dapo-5h5c1ayu"], "5h5c1ayu"),
+    (["grpo_seed0", "grpo_seed1", "grpo_node2_seed2", "dapo_seed0", "dapo_seed1", "dapo_seed2"], "node2"),
+]
+# The names, and the number of variants.
+CLEAR = [
+    (grid("", "012"), 2),
+    (grid("_seed20250101,_seed42,_seed1234"), 2),
+    (grid("-s20250101,-s7,-s8"), 2),
+    (grid("_seed_20251231_20260102_1200,_seed_1_20260103_1200"), 2),
+    (grid("_gsm8k_5shot", "012"), 2),
+    (grid("_lr1e-5,_lr1e-6", "012"), 4),
+    (grid("_beta0.0,_beta0.04", "012"), 4),
+    (grid("_kl,_nokl", "012"), 4),
+    (grid(",_tis", "012"), 4),
+    (grid("_qwen2.5-7b,_qwen2.5-3b", "012"), 4),
+    (["model_a", "model_b", "model_c"], 3),
+    (["sft", "dpo", "ppo", "grpo", "dr_grpo", "grpo_clip_higher"], 6),
+]
+
+
+@pytest.mark.parametrize("number", range(len(UNCLEAR_FINALS) + len(UNCLEAR_CURVES)))
+def test_an_unclear_part_gives_a_question_that_names_it(tmp_path, number):
+    names, word = [*UNCLEAR_FINALS, *UNCLEAR_CURVES][number]
+    doubts = read_names(tmp_path, FINALS if number < len(UNCLEAR_FINALS) else CURVES, number, names).doubts
+    assert any(word in doubt.question for doubt in doubts), (names, doubts)
+
+
+@pytest.mark.parametrize("layouts", [FINALS, CURVES], ids=["finals", "curves"])
+@pytest.mark.parametrize("number", range(len(CLEAR)))
+def test_clear_names_give_their_runs_and_no_question(tmp_path, layouts, number):
+    names, num_variants = CLEAR[number]
+    read = read_names(tmp_path, layouts, number, names)
+    assert (read.doubts, len(read.study.cells)) == ([], len(names))
+    assert len({cell.variant for cell in read.study.cells}) == num_variants
+
+
+def test_settings_of_sampling_in_logs_of_training_are_variants(tmp_path):
+    assert read_names(tmp_path, CURVES, 0, grid("_temp0.7,_temp1.0", "012")).doubts == []
+
+
+def with_copies(variant, ids, **further):
+    """12 questions with 4 copies each. grpo solves 6 of them, and dapo 9."""
+    return [
+        {"question": f"What is {n % 12} + 1?", "correct": int(n % 12 < (6 if variant == "grpo" else 9))}
+        | ({ids: n} if ids else {})
+        | {name: cell(n) for name, cell in further.items()}
+        for n in range(48)
+    ]
+
+
+def as_samples(rows):
+    doc = ({"id": n, "question": row["question"]} for n, row in enumerate(rows))
+    return lines({"doc_id": it["id"], "doc": it, "acc": row["correct"]} for it, row in zip(doc, rows, strict=True))
+
+
+@pytest.mark.parametrize(
+    ("name", "write_rows", "ids"),
+    [
+        ("{}.csv", csv, "doc_id"),
+        ("{}.jsonl", lines, "unique_id"),
+        ("{}.json", lambda rows: json.dumps(rows).replace('"question"', '"query"'), "idx"),
+        (f"{{}}/samples_sums_{TIME}.jsonl", as_samples, None),
+    ],
+)
+def test_copies_of_a_question_are_one_problem(tmp_path, name, write_rows, ids):
+    folder = write(tmp_path / "f", {name.format(v): write_rows(with_copies(v, ids)) for v in ("grpo", "dapo")})
+    assert read_and_describe(folder).doubts == []
+    found = open_study(folder).compare("dapo", "grpo")
+    assert (found.effect, found.over_problems.problems) == (pytest.approx(0.25), 12)
+
+
+def test_the_same_question_about_another_passage_is_another_problem(tmp_path):
+    files = {f"{v}.csv": csv(with_copies(v, "doc_id", passage="Text {}".format)) for v in ("grpo", "dapo")}
+    assert open_study(write(tmp_path, files)).compare("dapo", "grpo").over_problems.problems == 48
+
+
+def test_copies_with_other_answers_give_a_question(tmp_path):
+    files = {f"{v}.csv": csv(with_copies(v, "doc_id", answer=str)) for v in ("grpo", "dapo")}
+    (doubt,) = read_and_describe(write(tmp_path / "f", files)).doubts
+    assert "the same question" in doubt.question
