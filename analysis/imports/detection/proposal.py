@@ -44,6 +44,7 @@ from minrl.core.tables import normalize_column_name
 StudyFileDict = dict[str, Any]
 Labels = dict[str, str | None]  # by role or axis; None if a piece has none
 _NUMBERED_ROLES = ("seed", "repeat", "step")
+_SEED_NUMBER = re.compile(r"(?:(?<=seed)|(?<=seed[-_=])|(?<=[-_/]s))\d+")  # in a name, if a column has the seed
 _MAX_IGNORED = 3  # files that a pattern may match by mistake
 _MAX_DRAFT_LINES, _MAX_DRAFT_WIDTH = 8, 116  # of the description in a draft
 
@@ -179,12 +180,16 @@ class _SourceWriter:
 
     def _may_hold(self, column: str, role: str) -> bool:
         """Whether the name of a column fits a role or an axis. Equal values alone may be chance."""
+        names: list[str | None]
+        settings: Sequence[str]
         if role == "variant":
-            names = (self._options.variant, self._parts[0].name_column, "run", RUN_PATH, *VARIANT_COLUMNS)
+            names, settings = [self._options.variant, self._parts[0].name_column, "run", RUN_PATH], VARIANT_COLUMNS
         elif role == "seed":
-            names = (self._options.seed, *SEED_COLUMNS)
+            names, settings = [self._options.seed], SEED_COLUMNS
         else:
             return to_unreserved_axis_name(column) == role
+        if not all(str(entry.labels[role]) in entry.piece.label for entry in self._entries):  # names come first
+            names += settings
         return column in names or re.split("[./]", column)[-1] in names
 
     def _describe_roles(self, columns: Mapping[str, str]) -> StudyFileDict:
@@ -304,7 +309,7 @@ class _SourceWriter:
                 template = re.sub(
                     f"{before}{re.escape(value)}{WORD_END}(?![^{{]*}})", f"{{{role}}}".replace("\\", "\\\\"), template
                 )
-            template = TIMESTAMP.sub("*", template)
+            template = TIMESTAMP.sub("*", _SEED_NUMBER.sub("*", template))
             if template.count("{") + template.count("*") > MAX_WILDCARDS:
                 continue
             matches = map(compile_template(template, wildcards).match, texts)
@@ -355,5 +360,5 @@ def _format_inline_yaml(value: Any) -> str:
         return f"{{{', '.join(items)}}}"
     if isinstance(value, list):
         return f"[{', '.join(map(_format_inline_yaml, value))}]"
-    is_plain = isinstance(value, str) and re.fullmatch(r"\w[\w./@-]*", value) and value.lower() != "null"
+    is_plain = isinstance(value, str) and re.fullmatch(r"\w[\w./@-]*", value) and value.lower() not in ("null", "none")
     return str(value) if is_plain else json.dumps(value, ensure_ascii=False)

@@ -15,7 +15,7 @@ from minrl.analysis.imports.formats.printed_metrics import read_printed_metrics
 from minrl.analysis.imports.formats.records import read_json_sheets
 from minrl.analysis.imports.formats.run_columns import melt_to_long_form
 from minrl.analysis.imports.formats.settings import normalize_model_key, read_settings_file
-from minrl.analysis.imports.formats.sheet import Sheet, format_relative_path, make_virtual_table_path
+from minrl.analysis.imports.formats.sheet import SERVER, Sheet, format_relative_path, make_virtual_table_path
 from minrl.analysis.imports.formats.table_files import read_file_tables
 from minrl.analysis.imports.formats.wandb_server import parse_wandb_project, read_wandb_project
 from minrl.analysis.runs.read_options import ReadOptions
@@ -60,7 +60,7 @@ class FileOpener:
             kind, runs = "mlflow", read_mlflow_server(address, options.experiment)
         else:
             return None
-        self.servers[address] = trackers.runs_to_sheets(runs, Path())
+        self.servers[address] = trackers.runs_to_sheets(runs, SERVER)
         return kind, self.servers[address]
 
     def open_file(self, file_format: str, file: Path, expected: Sequence[str] = ()) -> list[Sheet]:

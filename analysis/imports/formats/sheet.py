@@ -16,6 +16,7 @@ from minrl.analysis.imports import DIVERGENCE_METRIC, LoggedRun
 from minrl.core.errors import ConfigError
 
 HEAD_BYTES = 1 << 16  # enough to recognise the format of a file
+SERVER = Path()  # in place of the file, for sheets from a server
 
 
 class SkipReason(StrEnum):

@@ -8,7 +8,7 @@ import numpy as np
 from minrl.analysis.imports import LoggedRun, StepSeries, has_several_per_step, sort_and_deduplicate
 from minrl.analysis.imports.formats.frame import SourceFrame
 from minrl.analysis.imports.formats.settings import MAX_SETTING_CHARS, normalize_model_key
-from minrl.analysis.imports.formats.sheet import Sheet, SkipReason
+from minrl.analysis.imports.formats.sheet import SERVER, Sheet, SkipReason
 from minrl.analysis.imports.groups import split_indices_by_group
 from minrl.analysis.imports.pieces import PLACEHOLDER_STEP, RunPiece
 from minrl.analysis.imports.scores import ProblemIds, ScoresByStep, average_problems
@@ -160,7 +160,7 @@ def complete_run(run: LoggedRun, sheet: Sheet, config: Mapping[str, str]) -> Log
         name=escape_unprintable(run.name),
         settings={escape_unprintable(key): escape_unprintable(value) for key, value in settings.items()},
         metrics={escape_unprintable(key): series for key, series in run.metrics.items()},
-        started_ms=run.started_ms or round(1000 * sheet.file.stat().st_mtime),
+        started_ms=run.started_ms or (0 if sheet.file == SERVER else round(1000 * sheet.file.stat().st_mtime)),
     )
 
 
