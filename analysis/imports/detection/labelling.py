@@ -26,6 +26,7 @@ from minrl.analysis.measures.name_words import SEED_COLUMNS, SETTING_NAME, VARIA
 from minrl.analysis.measures.variant_names import sanitize_label
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core.errors import ConfigError
+from minrl.core.values import join_truncated
 
 _FILE_SUFFIXES = re.compile(
     r"(\.(csv|tsv|parquet|jsonl?|ndjson|xlsx?|arrow|feather|md|markdown|log|txt|out|eval|gz))+$", re.I
@@ -231,6 +232,9 @@ def _separate_equal_names(family: FileFamily, paths: Sequence[ParsedRunName]) ->
             for number, index in enumerate(group):
                 family.pieces[index] = replace(family.pieces[index], seed=number, is_numbered=True)
         question = f"{len(rivals[0])} runs are called {first.variant}, and have no seed."
+        second = family.pieces[rivals[0][1]]
+        if differing := [name for name, cell in first.cells.items() if second.cells.get(name) != cell]:
+            question += f" Their rows differ in {join_truncated(differing, 3)}."
         family.doubts.append(ImportDoubt(f"{question} Are they repeats, or does only the last one count (--newest)?"))
 
 
