@@ -80,8 +80,9 @@ def _check_variant_names(study: ImportedStudy, main: FileFamily) -> Iterator[Imp
             yield ImportDoubt(f"are {join_truncated(columns, 3)} metrics of one run, or variants (--variant columns)?")
     references = {cell.variant for cell in study.cells if cell.is_reference}
     pieces = [piece for piece in main.pieces if piece.variant not in references]
-    yield from check_variant_words(pieces)
-    if not all({"variant", "seed"} <= part.roles.keys() for part in main.parts):
+    are_stated = all({"variant", "seed"} <= part.roles.keys() for part in main.parts)
+    yield from check_variant_words(pieces, are_stated)
+    if not are_stated:
         yield from check_variant_names(pieces)
 
 

@@ -61,18 +61,22 @@ def check_labels(pieces: Sequence[FoundPiece]) -> Iterator[ImportDoubt]:
         )
 
 
-def check_variant_words(pieces: Sequence[FoundPiece]) -> Iterator[ImportDoubt]:
-    """Asks if the variants differ in a known word for how, or on what, a model was evaluated."""
+def check_variant_words(pieces: Sequence[FoundPiece], are_stated: bool) -> Iterator[ImportDoubt]:
+    """Asks if the variants differ in a known word for how, or on what, a model was evaluated.
+
+    are_stated: columns give the variants and the seeds, so only shots are in doubt.
+    """
     variants = list(dict.fromkeys(piece.variant for piece in pieces))
-    conditions = SHOTS if any(piece.run.has_curves for piece in pieces) else CONDITION
-    meanings = {conditions: "conditions of the evaluation", BENCHMARK_NAME: "benchmarks", _SPLIT: "splits"}
+    conditions = SHOTS if are_stated or any(piece.run.has_curves for piece in pieces) else CONDITION
+    meanings = {conditions: "conditions of the evaluation"}
+    if not are_stated:
+        meanings |= {BENCHMARK_NAME: "benchmarks", _SPLIT: "splits"}
     for pattern, meaning in meanings.items():
         found = {tuple(match[0].lower() for match in pattern.finditer(name)) for name in variants}
-        if len(found) > 1:
+        if len(found if pattern is conditions else found - {()}) > 1:
             words = _format_words(sorted({word for words in found for word in words}))
-            yield ImportDoubt(
-                f"the names differ in {words}. Are these parts of the variants, or {meaning}? {_STATE_IT}"
-            )
+            question = f"the names differ in {words}. Are these parts of the variants, or {meaning}?"
+            yield ImportDoubt(question if are_stated else f"{question} {_STATE_IT}")
 
 
 def check_variant_names(pieces: Sequence[FoundPiece]) -> Iterator[ImportDoubt]:

@@ -112,6 +112,7 @@ CLEAR = [
     (grid(",_tis", "012"), 4),
     (grid("_qwen2.5-7b,_qwen2.5-3b", "012"), 4),
     (["model_a", "model_b", "model_c"], 3),
+    (["sft", "grpo_gsm8k", "smoke_test"], 3),
     (["sft", "dpo", "ppo", "grpo", "dr_grpo", "grpo_clip_higher"], 6),
 ]
 
@@ -134,6 +135,13 @@ def test_clear_names_give_their_runs_and_no_question(tmp_path, layouts, number):
 
 def test_settings_of_sampling_in_logs_of_training_are_variants(tmp_path):
     assert read_names(tmp_path, CURVES, 0, grid("_temp0.7,_temp1.0", "012")).doubts == []
+
+
+def test_a_column_of_variants_may_have_the_names_of_benchmarks(tmp_path):
+    rows = [
+        {"variant": v, "seed": s, "accuracy": len(v) / 9 + s / 99} for v in ("gsm8k", "math", "greedy") for s in (0, 1)
+    ]
+    assert read_and_describe(write(tmp_path / "f", {"t.csv": csv(rows)})).doubts == []
 
 
 def with_copies(variant, ids, **further):
