@@ -63,7 +63,7 @@ def test_people_read_no_id_and_programs_no_name(options: dict, tmp_path: Path, m
     assert {entry["of"] for entry in json.loads(minrl(*command, "--json").stdout)["comparisons"]} == {"vz"}
     assert set(study.table("vq").frame["against"]) == {"vq"}
     assert any(metric.startswith("bq/vz") for metric in mlflow.metrics)
-    assert minrl("export", "mine", "--out", "study.zip").returncode == 0
+    assert minrl("export", "mine", "study.zip").returncode == 0
     assert open_study(tmp_path / "study.zip").publication("vq").table() == views["table"]
 
 
