@@ -2,7 +2,6 @@
 
 import torch
 from torch import Tensor
-from torch.nn.functional import embedding_bag
 
 
 class KVCache:
@@ -45,18 +44,21 @@ class KVCache:
         keys, values = layer_cache[:, : len(indices), :, :length]
         return keys, values
 
-    def sum_values(self, layer: int, weights: Tensor) -> Tensor:
-        """[R, Hkv, G, d]: the sums of each head's values, with `weights` [R, Hkv, G, L] for their positions.
+    def compute_value_indices(self, rows: int, group_size: int, length: int) -> tuple[Tensor, Tensor]:
+        """For `sum_values`: where the values of each query are, and where each query's begin. All layers share them."""
+        kv_heads, device = self._keys_values.shape[3], self._keys_values.device
+        starts = self._head_offsets[:rows, kv_heads:].int().repeat_interleave(group_size)
+        indices = (starts[:, None] + torch.arange(length, dtype=torch.int32, device=device)).flatten()
+        return indices, torch.arange(0, len(indices), length, dtype=torch.int32, device=device)
+
+    def sum_values(self, layer: int, weights: Tensor, indices: tuple[Tensor, Tensor]) -> Tensor:
+        """[R, Hkv G, d]: the sums of each head's values, with `weights` [R, Hkv, G, L] for their positions.
 
         It equals `weights @ values`. On a CPU, this takes half the time of so many small matrix products.
         """
-        rows, kv_heads, _, length = weights.shape
         vectors = self._keys_values[layer].flatten(0, -2)
-        indices = self._head_offsets[:rows, kv_heads:, None, None] + torch.arange(length, device=weights.device)
-        sums = embedding_bag(
-            indices.expand_as(weights).flatten(0, -2), vectors, mode="sum", per_sample_weights=weights.flatten(0, -2)
-        )
-        return sums.view(*weights.shape[:-1], -1)
+        sums, *_ = torch.embedding_bag(vectors, *indices, per_sample_weights=weights.flatten())
+        return sums.view(len(weights), -1, vectors.shape[-1])
 
     def move(self, sources: Tensor, targets: Tensor, reach: int) -> None:
         """Copies the first `reach` positions of rows `sources` to rows `targets`, in all layers."""

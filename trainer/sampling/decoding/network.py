@@ -99,6 +99,7 @@ class NativeDecoder:
         self.kv_heads = config.num_key_value_heads
         self.head_dim = body.layers[0].self_attn.head_dim
         self.eps = config.rms_norm_eps
+        self._eps = torch.tensor(self.eps, dtype=torch.float32, device=body.norm.weight.device)
         self.dtype = dtype
         self.embedding = body.embed_tokens.weight.detach()
         self.norm = body.norm.weight.detach().float()
@@ -147,6 +148,9 @@ class NativeDecoder:
         mask = torch.zeros(rows, 1, 1, reach, dtype=self.dtype, device=position_ids.device)
         mask = mask.masked_fill_(is_future[:, None, None], -torch.inf)
         write_indices = cache.compute_write_indices(position_ids)
+        value_indices = None
+        if self.dtype is torch.float32 and not mask.is_cuda:
+            value_indices = cache.compute_value_indices(rows, self.heads // self.kv_heads, reach)
 
         def attend(layer_index: int, queries: Tensor, keys_values: Tensor) -> Tensor:
             """Treats the queries of a group like a sequence, because all of them use the same keys.
@@ -156,10 +160,10 @@ class NativeDecoder:
             """
             keys, values = cache.append(layer_index, write_indices, keys_values, reach)
             queries = queries.unflatten(1, (self.kv_heads, -1))
-            if queries.dtype is not torch.float32 or queries.is_cuda:
+            if value_indices is None:
                 return functional.scaled_dot_product_attention(queries, keys, values, mask, scale=1.0).flatten(1, 2)
             scores = torch.matmul(queries, keys.transpose(-1, -2)).add_(mask)
-            return cache.sum_values(layer_index, torch.softmax(scores, -1)).flatten(1, 2)
+            return cache.sum_values(layer_index, torch.softmax(scores, -1), value_indices)
 
         return self._forward(tokens, self._rotations[position_ids], attend)
 
@@ -178,10 +182,10 @@ class NativeDecoder:
             qkv = layer.qkv(self._rms_norm(states, layer.before_attention))
             qkv = self._apply_rope(qkv.view(*tokens.shape, -1, self.head_dim), rotations)
             attended = attend(layer_index, qkv[..., : self.heads, :], qkv[..., self.heads :, :])
-            states = states + layer.out(attended.reshape(*tokens.shape, -1))
+            states += layer.out(attended.reshape(*tokens.shape, -1))
             gate_up = layer.gate_up(self._rms_norm(states, layer.before_mlp))
             gate, up = gate_up.chunk(2, -1)
-            states = states + layer.down(functional.silu(gate).mul_(up))
+            states += layer.down(functional.silu(gate).mul_(up))
         return self._rms_norm(states, self.norm)
 
     def _apply_rope(self, qkv: Tensor, rotations: Tensor) -> Tensor:
@@ -194,7 +198,12 @@ class NativeDecoder:
         return qkv
 
     def _rms_norm(self, states: Tensor, weight: Tensor) -> Tensor:
-        return functional.rms_norm(states, weight.shape, weight, self.eps).to(self.dtype)
+        if states.is_cuda:
+            return functional.rms_norm(states, weight.shape, weight, self.eps).to(self.dtype)
+        # A CPU has no fused kernel for it, and PyTorch's own formula has twice as many operations.
+        lengths = torch.linalg.vector_norm(states, dim=-1, keepdim=True)
+        scales = torch.addcmul(self._eps, lengths, lengths, value=1 / len(weight)).rsqrt_()
+        return (states * scales).mul_(weight).to(self.dtype)
 
 
 def _extract_layer_weights(layer: Any, dtype: torch.dtype, order: Tensor) -> DecoderLayerWeights:
