@@ -8,6 +8,7 @@ import os
 import socket
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from minrl.core.errors import RankDiedError, ServiceError
@@ -25,9 +26,10 @@ log = logging.getLogger(__name__)
 def run_evaluations(
     record: TrialRecord, evaluations: Sequence[PlannedEvaluation], evaluate: Callable[[PlannedEvaluation], Progress]
 ) -> Progress:
-    """Locks the trial, and runs those that it lacks. A killed process loses only the one that it has not finished.
+    """Locks the trial, and runs those that it lacks. A killed process loses only those that it has not finished.
 
-    If one fails, the others still run. The first error is then recorded, and raised.
+    A trainer may run later ones along with the one it is given. If one fails, the others still run. The first
+    error is then recorded, and raised.
     """
     trained, job = record.status(), record.job_record()
     assert trained is not None
@@ -42,12 +44,12 @@ def run_evaluations(
     with lock_trial_dir(record.path), run_heartbeat(record.path) as set_phase:
         write_state(LifecycleState.running)
         try:
-            for evaluation in evaluations:
+            for index, evaluation in enumerate(evaluations):
                 if not list_missing_evaluations(record, {evaluation.name: evaluation.key}):  # also under another name
                     continue
                 set_phase(f"evaluating {evaluation.name}".strip())
                 try:
-                    yield from evaluate(evaluation)
+                    yield from evaluate(replace(evaluation, companions=tuple(evaluations[index + 1 :])))
                 except Exception as error:
                     errors[evaluation.name] = error
                     if isinstance(error, RankDiedError | ServiceError):  # another attempt may succeed

@@ -73,6 +73,16 @@ class BaseModelEvaluation:
         metrics, responses = self._read_or_measure(with_greedy_evaluation(self._config), problems, evaluate)
         return BaseModelResult(select_greedy_metrics(metrics), responses)
 
+    def is_measured(self, problems: Sequence[Problem], is_greedy: bool) -> bool:
+        """Whether a trial has stored the result of `measure_once`, or of `measure_greedy_once`."""
+        config = with_greedy_evaluation(self._config) if is_greedy else self._config
+        return self._choose_folder(config, problems).is_dir()
+
+    def _choose_folder(self, config: TrialConfig, problems: Sequence[Problem]) -> Path:
+        questions = [repr((problem.id, problem.messages, problem.answer)) for problem in problems]
+        identity = {**self._identity, "settings": base_evaluation_settings(config), **self._describe_loaded_files()}
+        return self._folder / f"final-{hash_json([identity, questions, config.evaluation.record_problems])}"
+
     def _read_or_measure(self, config: TrialConfig, problems: Sequence[Problem], evaluate: Evaluate) -> BaseModelResult:
         settings = config.evaluation
 
@@ -84,9 +94,7 @@ class BaseModelEvaluation:
                 folder / _METRICS_FILE, {"metrics": metrics, "responses": list(map(asdict, responses))}
             )
 
-        questions = [repr((problem.id, problem.messages, problem.answer)) for problem in problems]
-        identity = {**self._identity, "settings": base_evaluation_settings(config), **self._describe_loaded_files()}
-        folder = self._folder / f"final-{hash_json([identity, questions, settings.record_problems])}"
+        folder = self._choose_folder(config, problems)
         ensure_cached_folder(folder, "the base model's final evaluation in", write_metrics)
         content = read_checksummed_json(folder / _METRICS_FILE)
         return BaseModelResult(dict(content["metrics"]), [ResponseRow(**row) for row in content["responses"]])

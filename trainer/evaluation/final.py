@@ -2,8 +2,8 @@
 
 A trial saves its model before this evaluation. The first trial that ends also evaluates the base model (`base_model`).
 
-The greedy result is the same evaluation at temperature 0, with one response. It runs after the sampled responses, so it
-cannot change them.
+The greedy result is the same evaluation at temperature 0, with one response. It is graded after the sampled responses,
+so it cannot change their scores.
 """
 
 import time

@@ -33,12 +33,14 @@ class PlannedEvaluation(NamedEvaluation):
     key: that of its result. value: None if the trial's trainer has its own way to evaluate.
     measured: what the key is made from.
     former_key: the one that an earlier release gave the same evaluation, if that is known.
+    companions: others that the trial lacks. Its trainer may run them along with this one, and store their results.
     """
 
     key: str
     value: Evaluation | None = field(default=None, repr=False)
     measured: Mapping[str, Any] = field(default_factory=dict, repr=False)
     former_key: str = ""
+    companions: tuple[PlannedEvaluation, ...] = field(default=(), repr=False, compare=False)
 
     def measures(self, measured: Mapping[str, Any]) -> bool:
         """Whether a stored result with this `measured` is one of the same evaluation."""

@@ -32,10 +32,14 @@ class PolicySamplerCache:
     def __init__(self) -> None:
         self._sampler: TrainingSampler | None = None
         self._settings: _SamplerSettings | None = None  # None unless the sampler can take another adapter
+        self._loaded: tuple[str, TrialConfig, int] | None = None  # the arguments of the last call
         self._rank = 0
 
     def load_policy(self, model: EvaluatedModel, config: TrialConfig, prompt_tokens: int) -> TrainingSampler:
-        """A sampler with the weights of `model`. It is valid until the next call."""
+        """A sampler with the weights of `model`. It is valid until the next call with other arguments."""
+        if self._sampler is not None and self._loaded == (model.place, config, prompt_tokens):
+            return self._sampler
+        self._loaded = None
         device = pick_device(config)
         dtype = get_compute_dtype(config.engine, device)
         # One sampler serves evaluations of any size and temperature.
@@ -55,6 +59,7 @@ class PolicySamplerCache:
         else:
             self.close()
             self._sampler = build_saved_model_sampler(config, model.place, device, prompt_tokens)
+        self._loaded = model.place, config, prompt_tokens
         return self._sampler
 
     def close(self) -> None:

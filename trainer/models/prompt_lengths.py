@@ -18,6 +18,7 @@ from minrl.trainer.models.prompts import (
     encode_prompts,
     one_problem_per_chat_layout,
     render_prompts,
+    with_thinking_tags,
 )
 
 if TYPE_CHECKING:
@@ -115,6 +116,16 @@ def peak_tokens_in_flight(config: TrialConfig, prompt_tokens: int) -> int:
         tokens_in_flight(rollout.prompts_per_step, rollout.n, rollout.max_response_length),
         tokens_in_flight(evaluation.problems, evaluation.k, longest_response_limit(config)),
     )
+
+
+def encode_problems(
+    tokenizer: PreTrainedTokenizerBase, limits: LengthLimits, problems: Sequence[Problem]
+) -> list[tuple[Problem, tuple[int, ...]]]:
+    """Each problem as its responses have it, and its prompt. Raises `ConfigError` if a prompt is too long."""
+    if not problems:
+        return []
+    prompts = [tuple(ids) for ids in encode_prompts_within_limit(tokenizer, limits, problems)]
+    return list(zip(with_thinking_tags(tokenizer, problems, prompts), prompts, strict=True))
 
 
 def encode_prompts_within_limit(

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, NamedTuple, Protocol, runtime_checkable
 
 from minrl.config.sampling import SamplingOptions
 from minrl.core.rollout import Problem, Rollout
@@ -43,6 +43,33 @@ class TrainingSampler(Sampler, Protocol):
 
     def close(self) -> None:
         """Releases what the sampler holds. Called once at the end of a trial, because the process may run others."""
+
+
+class SampleRequest(NamedTuple):
+    """The arguments of one call of `TrainingSampler.sample`."""
+
+    problems: Sequence[Problem]
+    n: int
+    seed: int
+    sampling: SamplingOptions | None = None
+
+
+type SampledGroups = list[list[Rollout]]  # the responses to each problem of a request
+
+
+@runtime_checkable
+class BatchingSampler(Protocol):
+    """A sampler that can put several requests into the same batches."""
+
+    def sample_together(self, requests: Sequence[SampleRequest]) -> list[SampledGroups]:
+        """What `sample` returns for each request, except for rounding. They must agree in `SamplingOptions.stops`."""
+
+
+def sample_together(sampler: TrainingSampler, requests: Sequence[SampleRequest]) -> list[SampledGroups]:
+    """The responses for each request. They share their batches if the sampler supports that."""
+    if len(requests) > 1 and isinstance(sampler, BatchingSampler):
+        return sampler.sample_together(requests)
+    return [sampler.sample(*request) for request in requests]
 
 
 @runtime_checkable

@@ -8,7 +8,7 @@ from minrl.config.sampling import SamplingOptions
 from minrl.core.rollout import Continuation, Problem, Rollout
 from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
-from minrl.trainer.sampling import TrainingSampler, set_keep_awake
+from minrl.trainer.sampling import SampledGroups, SampleRequest, TrainingSampler, sample_together, set_keep_awake
 
 
 def assign_ranks(problems: Sequence[Problem], ranks: int) -> list[int]:
@@ -17,6 +17,12 @@ def assign_ranks(problems: Sequence[Problem], ranks: int) -> list[int]:
         (problem.problem_index if isinstance(problem, Continuation) else index) % ranks
         for index, problem in enumerate(problems)
     ]
+
+
+def _merge_shares(problems: Sequence[Problem], shares: Sequence[SampledGroups]) -> SampledGroups:
+    """The groups of all ranks, in the order of the problems."""
+    groups = [iter(share) for share in shares]
+    return [next(groups[rank]) for rank in assign_ranks(problems, len(shares))]
 
 
 class RankSampler:
@@ -36,9 +42,15 @@ class RankSampler:
         self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None
     ) -> list[list[Rollout]]:
         """The responses for this rank's share of the problems."""
+        return self._sampler.sample(self._select_share(problems), n, seed, sampling)
+
+    def sample_together(self, requests: Sequence[SampleRequest]) -> list[SampledGroups]:
+        shares = [request._replace(problems=self._select_share(request.problems)) for request in requests]
+        return sample_together(self._sampler, shares)
+
+    def _select_share(self, problems: Sequence[Problem]) -> list[Problem]:
         ranks = assign_ranks(problems, self._ranks)
-        share = [problem for problem, rank in zip(problems, ranks, strict=True) if rank == self._rank]
-        return self._sampler.sample(share, n, seed, sampling)
+        return [problem for problem, rank in zip(problems, ranks, strict=True) if rank == self._rank]
 
     def keep_awake(self, is_kept: bool) -> None:
         set_keep_awake(self._sampler, is_kept)
@@ -60,9 +72,11 @@ class DistributedSampler:
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
     ) -> list[list[Rollout]]:
-        shares: list[list[list[Rollout]]] = self._controller.call("sampler.sample", list(problems), n, seed, sampling)
-        groups = [iter(share) for share in shares]
-        return [next(groups[rank]) for rank in assign_ranks(problems, len(shares))]
+        return _merge_shares(problems, self._controller.call("sampler.sample", list(problems), n, seed, sampling))
+
+    def sample_together(self, requests: Sequence[SampleRequest]) -> list[SampledGroups]:
+        by_rank = self._controller.call("sampler.sample_together", list(requests))
+        return [_merge_shares(request.problems, shares) for request, *shares in zip(requests, *by_rank, strict=True)]
 
     def keep_awake(self, is_kept: bool) -> None:
         self._controller.call("sampler.keep_awake", is_kept)

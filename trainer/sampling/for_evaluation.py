@@ -63,6 +63,18 @@ class _TruncatingSampler:
         )
 
 
+def choose_evaluation_options(config: TrialConfig, scored: Iterable[Problem] = ()) -> SamplingOptions | None:
+    """What `make_evaluation_sampler` passes to the sampler of training. None if that needs no options."""
+    sampling, limit = eval_sampling_options(config), config.evaluation.max_response_length
+    if limit is not None and limit > config.rollout.max_response_length:
+        sampling = replace(sampling, max_tokens=limit)
+    if sampling != train_sampling_options(config):
+        return replace(sampling, logprobs_of=frozenset())
+    if config.rollout.backend is GeneratorBackend.vllm:
+        return replace(sampling, logprobs_of=frozenset(problem.id for problem in scored))
+    return None if sampling.max_tokens is None else sampling
+
+
 def make_evaluation_sampler(
     training_sampler: TrainingSampler,
     config: TrialConfig,
@@ -74,21 +86,15 @@ def make_evaluation_sampler(
     tokenizer: needed for `evaluation.max_response_length`.
     scored: the problems whose responses the engine will score. vLLM returns log-probabilities only for these.
     """
-    sampling = eval_sampling_options(config)
-    limit = config.evaluation.max_response_length
-    if limit is not None and limit > config.rollout.max_response_length:
-        sampling = replace(sampling, max_tokens=limit)
+    sampling, limit = choose_evaluation_options(config, scored), config.evaluation.max_response_length
     if isinstance(training_sampler, EpisodeSampler):
         # An episode cannot be shortened afterwards, because its state has moved on.
         training_sampler = replace(training_sampler, limit=limit, max_turns=config.evaluation.max_turns)
     sampler: Sampler = training_sampler
-    if sampling != train_sampling_options(config):
-        sampler = _NoLogprobsSampler(training_sampler, replace(sampling, logprobs_of=frozenset()))
-    elif config.rollout.backend is GeneratorBackend.vllm:
-        ids = frozenset(problem.id for problem in scored)
-        sampler = _SamplerWithOptions(training_sampler, replace(sampling, logprobs_of=ids))
-    elif sampling.max_tokens is not None:
+    if sampling is not None and sampling == train_sampling_options(config):
         sampler = _SamplerWithOptions(training_sampler, sampling)
+    elif sampling is not None:
+        sampler = _NoLogprobsSampler(training_sampler, sampling)
     if limit is None or limit >= config.rollout.max_response_length:
         return sampler
     if tokenizer is None:

@@ -6,6 +6,7 @@ change it only by rounding. In float32 that almost never changes a token, in bfl
 `generate` (`trainer.sampling.transformers_sampler`) computes every row until the last one has ended.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 
 import torch
@@ -18,10 +19,10 @@ from minrl.core.rollout import Problem, Rollout
 from minrl.core.seeds import derive_seed
 from minrl.trainer.models.eos_tokens import decode_response, get_eos_token_ids
 from minrl.trainer.models.lora import copy_weights
-from minrl.trainer.models.prompt_lengths import compute_length_limits, encode_prompts_within_limit, get_context_length
-from minrl.trainer.models.prompts import with_thinking_tags
+from minrl.trainer.models.prompt_lengths import compute_length_limits, encode_problems, get_context_length
+from minrl.trainer.sampling import SampledGroups, SampleRequest
 from minrl.trainer.sampling.decoding.network import NativeDecoder
-from minrl.trainer.sampling.decoding.scheduler import DecodeScheduler, DecodingResponse
+from minrl.trainer.sampling.decoding.scheduler import CacheRow, DecodeScheduler, DecodingResponse
 from minrl.trainer.sampling.multi_turn.stopping import make_stop_check
 
 
@@ -52,40 +53,54 @@ class NativeSampler:
             config, get_context_length(policy.config), tokenizer.name_or_path or "the model", prompt_tokens
         )
 
-    @torch.no_grad()
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
     ) -> list[list[Rollout]]:
-        if not problems:
-            return []
-        prompts = [tuple(ids) for ids in encode_prompts_within_limit(self._tokenizer, self._length_limits, problems)]
-        problems = with_thinking_tags(self._tokenizer, problems, prompts)
-        length_limits = self._length_limits.raised_to(sampling.max_tokens if sampling else None)
-        limits = list(map(length_limits.max_new_tokens, problems, prompts, strict=True))
-        max_length = max(len(prompt) + limit for prompt, limit in zip(prompts, limits, strict=True))
-        eos_ids = self._eos_ids if sampling is None or sampling.stops else ()
-        network = NativeDecoder(self._policy, self._dtype, max_length)
-        max_responses = max(1, min(n * len(prompts), self._config.max_tokens_in_flight // max_length))
-        scheduler = DecodeScheduler(
-            network,
-            eos_ids,
-            max_responses,
-            max_length,
-            length_limits.response,
-            self._policy.device,
-            entropies=self._matches_engine and sampling is None,
-            sampling=sampling or SamplingOptions(self._config.temperature),
-        )
-        groups = []
-        for problem, prompt, limit in zip(problems, prompts, limits, strict=True):
-            check = make_stop_check(self._tokenizer, problem, sampling)
-            seeds = [derive_seed(seed, problem.id + problem.draw, i) for i in range(n)]
-            groups.append([DecodingResponse(i, prompt, seeds[i], limit, stop_check=check) for i in range(n)])
-        scheduler.run(groups)
+        return self.sample_together([SampleRequest(problems, n, seed, sampling)])[0]
+
+    @torch.no_grad()
+    def sample_together(self, requests: Sequence[SampleRequest]) -> list[SampledGroups]:
+        """Responses of different requests to the same prompt share a row, too."""
+        prepared = [self._prepare_responses(request) for request in requests]
+        rows: dict[tuple[tuple[int, ...], int], list[DecodingResponse]] = {}
+        for groups in prepared:
+            repeats = Counter[tuple[int, ...]]()
+            for _, group in groups:
+                repeats[group[0].prompt] += 1
+                rows.setdefault((group[0].prompt, repeats[group[0].prompt]), []).extend(group)
+        if rows:
+            self._decode(list(rows.values()), [request.sampling for request in requests])
         return [
-            [self._build_rollout(problem, response) for response in group]
-            for problem, group in zip(problems, groups, strict=True)
+            [[self._build_rollout(problem, response) for response in group] for problem, group in groups]
+            for groups in prepared
         ]
+
+    def _prepare_responses(self, request: SampleRequest) -> list[tuple[Problem, list[DecodingResponse]]]:
+        """Each problem with its responses, which have no tokens yet."""
+        options = request.sampling or SamplingOptions(self._config.temperature)
+        length_limits = self._length_limits.raised_to(options.max_tokens)
+        groups = []
+        for problem, prompt in encode_problems(self._tokenizer, self._length_limits, request.problems):
+            limit = length_limits.max_new_tokens(problem, prompt)
+            check = make_stop_check(self._tokenizer, problem, options)
+            seeds = [derive_seed(request.seed, problem.id + problem.draw, i) for i in range(request.n)]
+            group = [DecodingResponse(i, prompt, seed, limit, options, check) for i, seed in enumerate(seeds)]
+            groups.append((problem, group))
+        return groups
+
+    def _decode(self, rows: Sequence[CacheRow], options: Sequence[SamplingOptions | None]) -> None:
+        """Samples the tokens of these responses. `options` are those of their requests."""
+        responses = [response for row in rows for response in row]
+        max_length = max(len(response.prompt) + response.limit for response in responses)
+        DecodeScheduler(
+            NativeDecoder(self._policy, self._dtype, max_length),
+            self._eos_ids if responses[0].sampling.stops else (),
+            max(1, min(len(responses), self._config.max_tokens_in_flight // max_length)),
+            max_length,
+            max(response.limit for response in responses),
+            self._policy.device,
+            entropies=self._matches_engine and not any(options),
+        ).run(rows)
 
     def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
         """Copies the weights, unless sampler and engine share one model."""

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
+from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -30,9 +31,9 @@ from minrl.trainer.models.adapter_weights import LoraAdapter, NamedWeights, pair
 from minrl.trainer.models.build import load_hf_config
 from minrl.trainer.models.config_files import has_recurrent_layers
 from minrl.trainer.models.eos_tokens import decode_response, get_eos_token_ids, read_generation_config
-from minrl.trainer.models.prompt_lengths import compute_length_limits, encode_prompts_within_limit, get_context_length
-from minrl.trainer.models.prompts import with_thinking_tags
+from minrl.trainer.models.prompt_lengths import compute_length_limits, encode_problems, get_context_length
 from minrl.trainer.models.saving import resolve_model_folder
+from minrl.trainer.sampling import SampledGroups, SampleRequest
 from minrl.trainer.sampling.multi_turn.stopping import make_stop_check
 from minrl.trainer.sampling.vllm_isolation import VllmIsolation, import_vllm_class
 from minrl.trainer.sampling.vllm_limits import (
@@ -133,22 +134,25 @@ class VllmSampler:
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
     ) -> list[list[Rollout]]:
-        if not problems:  # a rank without a share
+        return self.sample_together([SampleRequest(problems, n, seed, sampling)])[0]
+
+    def sample_together(self, requests: Sequence[SampleRequest]) -> list[SampledGroups]:
+        if not any(request.problems for request in requests):  # a rank without a share
             with self._guest():
                 self._sleep()
-            return []
+            return [[] for _ in requests]
         if "weights" in self._asleep:
             raise SyncError("vLLM has discarded its weights in its sleep, and was not given them again")
-        prompts = encode_prompts_within_limit(self._tokenizer, self._length_limits, problems)
-        problems = with_thinking_tags(self._tokenizer, problems, prompts)
-        requests = [{"prompt_token_ids": prompt} for prompt in prompts for _ in range(n)]
-        options = sampling or SamplingOptions(self._config.temperature)
-        params = [
-            self._build_sampling_params(derive_seed(seed, problem.id + problem.draw, i), options, prompt, problem)
-            for problem, prompt in zip(problems, prompts, strict=True)
-            for i in range(n)
-        ]
-        checks = [make_stop_check(self._tokenizer, problem, options) for problem in problems for _ in range(n)]
+        encoded = [encode_problems(self._tokenizer, self._length_limits, request.problems) for request in requests]
+        inputs, params, checks = [], [], []
+        for (_, n, seed, sampling), pairs in zip(requests, encoded, strict=True):
+            options = sampling or SamplingOptions(self._config.temperature)
+            for (problem, prompt), index in product(pairs, range(n)):
+                response_seed = derive_seed(seed, problem.id + problem.draw, index)
+                inputs.append({"prompt_token_ids": list(prompt)})
+                params.append(self._build_sampling_params(response_seed, options, prompt, problem))
+                checks.append(make_stop_check(self._tokenizer, problem, options))
+        problems = [problem for request in requests for problem in request.problems]
         with self._guest():
             self._wake(*SLEEP_TAGS)
             if not self._keeps_cache:
@@ -156,13 +160,13 @@ class VllmSampler:
                 self._llm.reset_prefix_cache()
             self._keeps_cache = self._is_kept_awake
             if any(isinstance(problem, Continuation) and problem.stop_strings for problem in problems):
-                outputs = iter(generate_until_stop(self._llm, requests, params, checks))
+                outputs = iter(generate_until_stop(self._llm, inputs, params, checks))
             else:
-                outputs = (output.outputs[0] for output in self._llm.generate(requests, params, use_tqdm=False))
+                outputs = (output.outputs[0] for output in self._llm.generate(inputs, params, use_tqdm=False))
             self._sleep()
         return [
-            [self._build_rollout(problem, tuple(prompt), i, next(outputs)) for i in range(n)]
-            for problem, prompt in zip(problems, prompts, strict=True)
+            [[self._build_rollout(*pair, index, next(outputs)) for index in range(request.n)] for pair in pairs]
+            for request, pairs in zip(requests, encoded, strict=True)
         ]
 
     def keep_awake(self, is_kept: bool) -> None:

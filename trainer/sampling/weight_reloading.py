@@ -10,7 +10,7 @@ from torch import Tensor
 
 from minrl.config.sampling import SamplingOptions
 from minrl.core.rollout import Problem, Rollout
-from minrl.trainer.sampling import TrainingSampler, set_keep_awake
+from minrl.trainer.sampling import SampledGroups, SampleRequest, TrainingSampler, sample_together, set_keep_awake
 
 NamedWeights = Iterable[tuple[str, Tensor]]
 
@@ -26,9 +26,12 @@ class WeightReloadingSampler:
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
     ) -> list[list[Rollout]]:
+        return self.sample_together([SampleRequest(problems, n, seed, sampling)])[0]
+
+    def sample_together(self, requests: Sequence[SampleRequest]) -> list[SampledGroups]:
         if not self._is_kept_awake:
             self._sampler.load_weights(self._get_weights())
-        return self._sampler.sample(problems, n, seed, sampling)
+        return sample_together(self._sampler, requests)
 
     def keep_awake(self, is_kept: bool) -> None:
         if is_kept:

@@ -15,7 +15,13 @@ from minrl.records.evaluation import Evaluation
 from minrl.records.reevaluation import read_average_power, read_final_eval_settings
 from minrl.trainer.custom_code.isolation import seed_global_rngs
 from minrl.trainer.evaluation.base_model import BASE_MODEL_SEED
-from minrl.trainer.evaluation.of_trial import TrialModels, Weights, evaluate_trial_models, select_problems
+from minrl.trainer.evaluation.of_trial import (
+    TrialEvaluation,
+    TrialModels,
+    Weights,
+    evaluate_trial_models,
+    select_problems,
+)
 from minrl.trainer.evaluation.sampling import LoadedModel
 from minrl.trainer.evaluation.size import final_evaluation_size
 from minrl.trainer.models.build import load_policy
@@ -47,7 +53,8 @@ def save_and_evaluate_policies(trial: RunningTrial) -> None:
             warn,
             config.evaluation.record_problems,
         )
-        evaluate_trial_models(evaluation, models, select_problems(evaluation, trial.components.task), record, size)
+        problems = select_problems(evaluation, trial.components.task)
+        evaluate_trial_models(TrialEvaluation(evaluation, models, problems, record, size))
         weights.restore_trained()
     elif power is not None:
         weights.load(Weights.averaged)

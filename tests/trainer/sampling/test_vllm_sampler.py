@@ -13,7 +13,7 @@ import torch
 from transformers import PreTrainedModel
 
 from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
-from minrl.config.sampling import SamplingOptions
+from minrl.config.sampling import GREEDY, SamplingOptions
 from minrl.core import keys
 from minrl.core.errors import ConfigError, SyncError
 from minrl.core.rollout import Problem, Rollout
@@ -22,6 +22,7 @@ from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
 from minrl.trainer.models.lora import add_lora_adapters
 from minrl.trainer.recording.checkpoint import TrialProgress
+from minrl.trainer.sampling import SampleRequest
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 from minrl.trainer.sampling.vllm_limits import check_vllm_architecture
 from minrl.trainer.sampling.vllm_sampler import VllmSampler
@@ -166,6 +167,15 @@ def test_groups_come_in_the_order_of_the_problems(pair: Pair) -> None:
     assert [[(r.problem, r.sample_index) for r in group] for group in groups] == [
         [(problem, i) for i in range(3)] for problem in FEW
     ]
+
+
+def test_requests_that_share_a_batch_get_what_each_gets_alone(pair: Pair) -> None:
+    requests = [SampleRequest(FEW, 2, 0), SampleRequest([], 2, 0), SampleRequest(FEW[:1], 1, 3, GREEDY)]
+    alone = [pair.generator.sample(*request) for request in requests]
+    for groups, expected in zip(pair.generator.sample_together(requests), alone, strict=True):
+        assert [[r.response_ids for r in group] for group in groups] == [
+            [r.response_ids for r in group] for group in expected
+        ]
 
 
 def test_the_same_seed_draws_the_same_samples_and_another_seed_others(pair: Pair) -> None:

@@ -30,11 +30,12 @@ class DecodingResponse:
     prompt: tuple[int, ...]
     seed: int
     limit: int
+    sampling: SamplingOptions = DEFAULT_SAMPLING
+    stop_check: StopCheck | None = None
     tokens: list[int] = field(default_factory=list)
     logprobs: list[float] = field(default_factory=list)
     entropies: list[float] = field(default_factory=list)
     slot: int = 0
-    stop_check: StopCheck | None = None
     is_stopped: bool = False
 
 
@@ -45,6 +46,7 @@ class DecodeScheduler:
     """Samples at most `at_once` responses of `positions` tokens at once. Active rows are the first ones, without gaps.
 
     Entropies are calculated only on request, because with a large vocabulary they need two more passes over the logits.
+    All responses must then have the same `sampling`.
     """
 
     def __init__(
@@ -56,7 +58,6 @@ class DecodeScheduler:
         length: int,
         device: torch.device,
         entropies: bool,
-        sampling: SamplingOptions = DEFAULT_SAMPLING,
     ) -> None:
         self._network = network
         self._eos_ids = frozenset(eos_ids)
@@ -64,7 +65,6 @@ class DecodeScheduler:
         self._length = length
         self._device = device
         self._entropies = entropies
-        self._sampling = sampling
         self._cache = KVCache(
             layers=len(network.layers),
             rows=at_once,
@@ -77,10 +77,13 @@ class DecodeScheduler:
         self._rows: list[CacheRow] = []
         self._uniforms = torch.zeros(at_once, length, dtype=torch.float64, device=device)
         self._free_slots = list(range(at_once))  # slots of `_uniforms`
+        self._samplings: list[SamplingOptions] = []  # the different ones of all responses
+        self._sampling_indices = torch.zeros(at_once, dtype=torch.int64, device=device)  # in that list, for each slot
 
     def run(self, groups: Sequence[CacheRow]) -> None:
         """Samples the tokens of all responses. Those of a group share a prompt, and start together if possible."""
         size = self._max_responses
+        self._samplings = list(dict.fromkeys(response.sampling for group in groups for response in group))
         waiting = [group[i : i + size] for group in groups for i in range(0, len(group), size)][::-1]
         while waiting or self._rows:
             if waiting and self._should_admit(waiting):
@@ -107,7 +110,9 @@ class DecodeScheduler:
                 response.slot = self._free_slots.pop()
         admitted = [response for row in self._rows[first_new_row:] for response in row]
         numbers = draw_seeded_uniforms([response.seed for response in admitted], self._length)
-        self._uniforms[self._to_tensor([response.slot for response in admitted])] = numbers.to(self._device)
+        slots = self._to_tensor([response.slot for response in admitted])
+        self._uniforms[slots] = numbers.to(self._device)
+        self._sampling_indices[slots] = self._to_tensor([self._samplings.index(each.sampling) for each in admitted])
         self._take(self._prefill(first_new_row), first_new_row)
 
     def _prefill(self, first: int) -> Tensor:
@@ -144,19 +149,29 @@ class DecodeScheduler:
     def _sample_from_states(self, states: Tensor, rows: Sequence[CacheRow]) -> list[list[list[Any]]]:
         """The results of `sample_next_tokens` as lists. Each line is as long as the largest row."""
         widest = max(map(len, rows))
-        slots = self._to_tensor([[response.slot for response in row] + [0] * (widest - len(row)) for row in rows])
+        slots = self._to_tensor([[each.slot for each in row] + [row[0].slot] * (widest - len(row)) for row in rows])
         uniform = self._uniforms[slots, self._to_tensor([len(row[0].tokens) for row in rows])[:, None]]
         rows_per_chunk = max(1, MAX_LOGITS // self._network.vocabulary_size)
-        parts = [
-            sample_next_tokens(
-                apply_temperature_and_top_p(self._network.logits(chunk), self._sampling),
-                numbers,
-                self._entropies,
-                self._sampling.is_greedy,
-            )
-            for chunk, numbers in zip(states.split(rows_per_chunk), uniform.split(rows_per_chunk), strict=True)
-        ]
+        chunks = zip(*(tensor.split(rows_per_chunk) for tensor in (states, uniform, slots)), strict=True)
+        parts = [self._sample_from_logits(self._network.logits(chunk), *others) for chunk, *others in chunks]
         return [torch.cat(tensors).tolist() for tensors in zip(*parts, strict=True)]
+
+    def _sample_from_logits(self, logits: Tensor, uniform: Tensor, slots: Tensor) -> Sequence[Tensor]:
+        """`sample_next_tokens` for the responses in `slots` [R, K], each with its own temperature and top-p."""
+
+        def sample_rows(sampling: SamplingOptions, rows: Tensor | slice) -> tuple[Tensor, ...]:
+            shaped = apply_temperature_and_top_p(logits[rows], sampling)
+            return sample_next_tokens(shaped, uniform[rows], self._entropies, sampling.is_greedy)
+
+        if len(self._samplings) == 1:
+            return sample_rows(self._samplings[0], slice(None))
+        outputs = torch.zeros_like(slots), torch.zeros_like(slots, dtype=logits.dtype)
+        for index, sampling in enumerate(self._samplings):
+            has_sampling = self._sampling_indices[slots] == index
+            rows = has_sampling.any(1).nonzero()[:, 0]
+            for output, drawn in zip(outputs, sample_rows(sampling, rows), strict=True):
+                output[rows] = torch.where(has_sampling[rows], drawn, output[rows])
+        return outputs
 
     def _compact_rows(self, next_rows: Sequence[tuple[int, CacheRow]]) -> None:
         """Makes `next_rows` the active rows. Each comes with the row that has its keys and values.
