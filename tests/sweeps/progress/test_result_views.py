@@ -9,6 +9,7 @@ import pytest
 from rich.console import Console
 
 from minrl import open_study
+from minrl.analysis.compare.choosing import choose_deciding_endpoint
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.rivals import measure_scores
 from minrl.analysis.runs.source import open_sources
@@ -149,7 +150,7 @@ def test_a_diverged_run_keeps_its_last_score_and_has_the_worst_in_tuning(tmp_pat
     sweep = write_sweep(tmp_path, has_rule=False, diverged="raft")
     assert compare(sweep).values("raft", "steady_score").tolist() == [-11, -8, -8]
     comparisons = compare(sweep)
-    name = comparisons.choose_deciding_endpoint()
+    name = choose_deciding_endpoint(comparisons.endpoints)
     scores = measure_scores(comparisons.runs, name, comparisons.endpoints.define(name))
     assert list(scores.by_run.values()) == [-8, -8, -8, -12, -8, -8]
 
