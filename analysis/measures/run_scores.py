@@ -6,8 +6,9 @@ import pandas as pd
 
 from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.outcomes import compute_late_means
+from minrl.analysis.measures.weights import locate_weights
 from minrl.analysis.runs import Runs
-from minrl.core.run_score import CURVE, Measure, find_scored_weights
+from minrl.core.run_score import CURVE, Measure
 
 
 class RunScore(NamedTuple):
@@ -40,12 +41,8 @@ def _measure_preferred_keys(runs: Runs, measure: Measure, candidates: set[str]) 
 def add_score_columns(runs: Runs) -> pd.DataFrame:
     """The run table with the columns that `Study.runs` adds. An imported setting with such a name keeps its column."""
     scores = measure_run_scores(runs)
-    folders = {run_id: folder for part in runs.pooled_from or (runs,) for run_id, folder in part.folders.items()}
-    weights = {
-        run_id: str(path)
-        for run_id, score in scores.items()
-        if run_id in folders and (path := find_scored_weights(folders[run_id], score.key))
-    }
+    locations = locate_weights(runs, {run_id: score.key for run_id, score in scores.items()})
+    weights = {run_id: str(location.folder) for run_id, location in locations.items() if location.folder}
     run_ids = runs.runs["run_id"]
     columns: dict[str, pd.Series[Any]] = {
         "score": run_ids.map({run_id: score.value for run_id, score in scores.items()}).astype("float64"),

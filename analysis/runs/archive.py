@@ -4,7 +4,8 @@ An archive is a zip file with a `manifest.json` and, for each sweep, `<sweep>/ru
 `<sweep>/metrics.parquet`. If the runs recorded which problems they solved, there are also `<sweep>/eval.parquet` and
 `<sweep>/final.parquet`, and on request `<sweep>/samples.parquet` and `<sweep>/groups.parquet`. Imported runs have
 `<sweep>/problems.parquet` instead (`analysis.runs.problems`). Runs that have continued after an end have
-their metrics and other tables of that end in `<sweep>/ends/step_<k>/`.
+their metrics and other tables of that end in `<sweep>/ends/step_<k>/`. `analysis.runs.archive_weights` describes the
+models.
 
 The manifest contains the SHA-256 of each file, each sweep's plan, and the versions that made the runs and the archive.
 Equal runs give equal bytes, apart from the time of writing, which SOURCE_DATE_EPOCH can fix.
@@ -55,7 +56,7 @@ def read_archive(path: Path, sweep: str | None = None, metric_keys: Sequence[str
     Raises `ConfigError` if the file is not an archive or has a newer format, if its contents do not match the manifest,
     and for an unknown sweep, with similar names.
     """
-    with _open_archive(path) as archive:
+    with open_archive(path) as archive:
         manifest = read_manifest(path, archive)
         names = [entry["name"] for entry in manifest["sweeps"]]
         if sweep is not None and sweep not in names:
@@ -69,7 +70,7 @@ def read_archive(path: Path, sweep: str | None = None, metric_keys: Sequence[str
 def load_built_in_runs(sweep: str) -> Runs | None:
     """The runs of a built-in sweep that are part of minrl. None if there are none."""
     for path in sorted(BUILT_IN_ARCHIVES_DIR.glob(f"*{ARCHIVE_SUFFIX}")):
-        with _open_archive(path) as archive:
+        with open_archive(path) as archive:
             names = [entry["name"] for entry in read_manifest(path, archive)["sweeps"]]
         if sweep in names:
             return read_archive(path, sweep)[0]
@@ -82,7 +83,7 @@ def read_extra_table(source: str, sweep: str, kind: str) -> pa.Table | None:
     It has the columns that the runs recorded, then step and run_id. Raises `ConfigError` like `read_archive`.
     """
     path = Path(source)
-    with _open_archive(path) as archive:
+    with open_archive(path) as archive:
         manifest = read_manifest(path, archive)
         extra_tables = next((entry.get("beside") for entry in manifest["sweeps"] if entry["name"] == sweep), None)
         name = extra_tables.get(kind) if isinstance(extra_tables, dict) else None
@@ -95,7 +96,7 @@ def read_trial_code(path: Path, sweep: str) -> dict[str, dict[str, bytes]]:
     Raises `ConfigError` like `read_archive`, and for a path that could lead outside a folder.
     """
     code: dict[str, dict[str, bytes]] = {}
-    with _open_archive(path) as archive:
+    with open_archive(path) as archive:
         hashes = read_manifest(path, archive)["members"]
         pattern = re.compile(rf"{re.escape(sweep_folder_name(sweep))}/trials/([^/]+)/{CODE_DIR}/(.+)", re.DOTALL)
         matches = [match for name in hashes if (match := pattern.fullmatch(name))]
@@ -119,7 +120,7 @@ def sweep_folder_name(sweep: str) -> str:
     return quote(sweep, safe=" +")
 
 
-def _open_archive(path: Path) -> zipfile.ZipFile:
+def open_archive(path: Path) -> zipfile.ZipFile:
     if not path.is_file():
         archives = {
             file.name for folder in (path.parent, BUILT_IN_ARCHIVES_DIR) for file in folder.glob(f"*{ARCHIVE_SUFFIX}")

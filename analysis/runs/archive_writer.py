@@ -8,7 +8,7 @@ import platform
 import time
 import zipfile
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from importlib.metadata import PackageNotFoundError, version
 from itertools import islice
@@ -21,9 +21,10 @@ import pyarrow.parquet as pq
 
 from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.archive import AXES_COLUMN, METRICS_TABLE, name_end_table, sweep_folder_name
+from minrl.analysis.runs.archive_weights import ModelFile, list_model_files, pack_model_file
 from minrl.analysis.runs.contents import strip_plan_paths, strip_table_paths
 from minrl.analysis.runs.earlier_ends import read_earlier_ends
-from minrl.analysis.runs.evaluations import drop_stored_folders, list_evaluation_folders
+from minrl.analysis.runs.evaluations import describe_evaluations_for_archive, list_evaluation_folders
 from minrl.analysis.runs.frames import to_python_scalar
 from minrl.analysis.runs.problems import PROBLEMS_TABLE
 from minrl.analysis.runs.samples import RESPONSE_FOLDERS, SOLVED_FOLDER
@@ -61,6 +62,7 @@ def write_archive(
     replace: bool = True,
     logs: bool = False,
     code: bool = False,
+    weights: Mapping[str, int | None] | None = None,
 ) -> ArchiveManifest:
     """Writes `sources` to `path` and returns the manifest. If writing fails, no file is left.
 
@@ -68,6 +70,7 @@ def write_archive(
     samples: also includes the responses of the models.
     replace: if False, a file at `path` is an error, even one that appears during writing.
     logs, code: also includes these files of the trials.
+    weights: also includes the models of these runs (`list_model_files`).
 
     Raises `ConfigError` if two sweeps have the same name, or if the patterns match no metric of a sweep.
     """
@@ -76,12 +79,16 @@ def write_archive(
         if names.count(name) > 1:
             raise ConfigError(f"two of the sweeps are called {name!r}: names in an archive must be unique")
     members: dict[str, bytes] = {}
+    models: dict[str, ModelFile] = {}
     entries = []
     for runs in sources:
         entry, files = _serialize_sweep(runs, metric_keys, samples)
         members |= files | _read_private_files(runs, logs, code)
+        if weights is not None:
+            entry["weights"], model_files = list_model_files(runs, weights)
+            models |= model_files
         entries.append(entry)
-    return _write_zip_with_manifest(path, entries, members, replace)
+    return _write_zip_with_manifest(path, entries, members, models, replace)
 
 
 def write_streamed_archive(
@@ -100,12 +107,12 @@ def write_streamed_archive(
     problems = runs.problems() if runs.problems else None
     recorded = {} if problems is None else {f"{folder}/{PROBLEMS_TABLE}.parquet": _list_table_to_parquet(problems)}
     return _write_zip_with_manifest(
-        path, [_build_manifest_entry(runs, num_values, recorded)], members | recorded, replace
+        path, [_build_manifest_entry(runs, num_values, recorded)], members | recorded, {}, replace
     )
 
 
 def _write_zip_with_manifest(
-    path: Path, entries: list[ArchivedSweep], members: dict[str, bytes], replace: bool
+    path: Path, entries: list[ArchivedSweep], members: dict[str, bytes], models: Mapping[str, ModelFile], replace: bool
 ) -> ArchiveManifest:
     manifest: ArchiveManifest = {
         "format": ARCHIVE_FORMAT,
@@ -114,7 +121,12 @@ def _write_zip_with_manifest(
         "members": {name: hashlib.sha256(content).hexdigest() for name, content in members.items()},
         "sweeps": entries,
     }
-    _write_zip(path, {MANIFEST_FILE: json.dumps(manifest, indent=1).encode()} | members, replace)
+    with _create_zip(path, replace) as archive:
+        for name, file in with_progress_bar(models.items(), "packing weights"):
+            manifest["members"][name] = pack_model_file(file, archive, _make_member(name))
+        archive.writestr(_make_member(MANIFEST_FILE), json.dumps(manifest, indent=1), zipfile.ZIP_DEFLATED)
+        for name, content in members.items():  # Parquet is compressed
+            archive.writestr(_make_member(name), content)
     return manifest
 
 
@@ -240,7 +252,7 @@ def _run_table_to_arrow(runs: Runs) -> pa.Table:
     values = runs.runs[list(runs.axes)].to_dict("records") if runs.axes else [{}] * len(runs.runs)
     axes_json = [json.dumps({name: to_python_scalar(value) for name, value in row.items()}) for row in values]
     table = (
-        drop_stored_folders(runs.runs)
+        describe_evaluations_for_archive(runs)
         .drop(columns=list(runs.axes))
         .assign(**{AXES_COLUMN: pd.array(axes_json, dtype="string")})
     )
@@ -260,17 +272,19 @@ def _list_table_to_parquet(table: pa.Table) -> bytes:
     return buffer.getvalue()
 
 
-def _write_zip(path: Path, members: Mapping[str, bytes], replace: bool) -> None:
+def _make_member(name: str) -> zipfile.ZipInfo:
+    member = zipfile.ZipInfo(name, _ZIP_EPOCH)
+    member.external_attr = 0o644 << 16
+    return member
+
+
+@contextmanager
+def _create_zip(path: Path, replace: bool) -> Iterator[zipfile.ZipFile]:
     if not path.parent.is_dir():
         raise ConfigError(f"no folder {path.parent}: create it, or write elsewhere")
     try:
         with atomic_path(path, replace) as temporary, zipfile.ZipFile(temporary, "w") as archive:
-            for name, content in members.items():
-                # Parquet is compressed.
-                compression = zipfile.ZIP_DEFLATED if name == MANIFEST_FILE else zipfile.ZIP_STORED
-                member = zipfile.ZipInfo(name, _ZIP_EPOCH)
-                member.external_attr = 0o644 << 16
-                archive.writestr(member, content, compression)
+            yield archive
     except FileExistsError:
         raise ConfigError(f"{path} exists: give --force to replace it, or another name") from None
     except OSError as error:

@@ -13,9 +13,11 @@ from minrl.analysis.runs.frames import EVALUATIONS
 from minrl.analysis.runs.stores.history import MetricHistory
 from minrl.core import keys
 from minrl.core.errors import ConfigError, did_you_mean
+from minrl.records.directory import TrialRecord
 from minrl.records.plan import Plan
 from minrl.records.planned_results import HEADLINE as HEADLINE
 from minrl.records.planned_results import NO_FOLDER, PlannedResults
+from minrl.records.reevaluation import select_results
 
 _ALL_FOLDERS = (*keys.FINAL_FOLDERS, keys.RESPONSES_FOLDER)
 
@@ -26,12 +28,14 @@ class LoggedEvaluation(NamedTuple):
     settings: those that differ from the trial's. fingerprint: of these settings, their data and their problems.
     folder: the prefix of its tables in the store, if that is not the prefix of its metrics.
     result: the key of its result (`records.planned_results`), if that is not the fingerprint.
+    files: the names and versions of other files that its code has read. Only archives have them here.
     """
 
     settings: tuple[str, ...] = ()
     fingerprint: str = ""
     folder: str | None = None
     result: str = ""
+    files: tuple[tuple[str, str], ...] = ()
 
     @property
     def key(self) -> str:
@@ -47,6 +51,7 @@ def parse_logged_evaluations(text: str | None) -> dict[str, LoggedEvaluation]:
                 str(entry["fingerprint"]),
                 entry.get("folder"),
                 str(entry.get("result", "")),
+                tuple((str(file), str(version)) for file, version in entry.get("files", ())),
             )
             for name, entry in json.loads(text or "{}").items()
         }
@@ -149,10 +154,21 @@ def find_stored_folder(folder: str, runs: Runs, run_id: str) -> str:
     return folder if entry is None or entry.folder is None else entry.folder + section
 
 
-def drop_stored_folders(table: pd.DataFrame) -> pd.DataFrame:
-    """The run table for an archive, which stores all tables under the prefix of their metrics."""
-    if EVALUATIONS not in table:
-        return table
-    logged = map(_drop_hidden, map(parse_logged_evaluations, table[EVALUATIONS].fillna("")))
-    entries = ({name: entry._replace(folder=None) for name, entry in by_name.items()} for by_name in logged)
-    return table.assign(**{EVALUATIONS: pd.array(list(map(format_logged_evaluations, entries)), "string")})
+def describe_evaluations_for_archive(runs: Runs) -> pd.DataFrame:
+    """The run table for an archive. That has all tables under the prefix of their metrics, and no evaluation.json."""
+    if EVALUATIONS not in runs.runs:
+        return runs.runs
+    column = []
+    for run_id, logged in read_logged_evaluations(runs).items():
+        results = select_results(TrialRecord(runs.folders[run_id])) if logged and run_id in runs.folders else {}
+        entries = {name: entry._replace(folder=None) for name, entry in logged.items()}
+        for name in entries.keys() & results.keys():
+            asked = results[name].asked
+            read = {
+                file: version
+                for file, version in asked.get("files", {}).items()
+                if file not in asked.get("written", ())
+            }
+            entries[name] = entries[name]._replace(files=tuple(read.items()))
+        column.append(format_logged_evaluations(entries))
+    return runs.runs.assign(**{EVALUATIONS: pd.array(column, "string")})

@@ -141,15 +141,19 @@ def _iter_table_readers(
         file = Path(runs.source)
         modified_ns = file.stat().st_mtime_ns if file.is_file() else 0
         for row in rows:
-            stored = find_stored_folder(folder, runs, row["run_id"])
-            if runs.until is not None and row["run_id"] in runs.earlier_ends:
-                stored = name_end_table(runs.until, stored)
+            stored = find_archived_table(folder, runs, row["run_id"])
             yield from _iter_indexed_readers(*_index_archive_table(runs.source, modified_ns, runs.sweep, stored), [row])
     elif runs.problems is not None:  # the files were read directly, and have no other tables
         if folder == PROBLEMS_TABLE:
             yield from _iter_indexed_readers(*_index_imported_table(runs.problems), rows)
     elif folder != PROBLEMS_TABLE and runs.source:
         yield from _iter_store_readers(folder, runs, rows)
+
+
+def find_archived_table(folder: str, runs: Runs, run_id: str) -> str:
+    """The kind of the archive's table that has this run's tables of `folder`, at the end at which it is read."""
+    stored = find_stored_folder(folder, runs, run_id)
+    return stored if runs.until is None or run_id not in runs.earlier_ends else name_end_table(runs.until, stored)
 
 
 def _iter_store_readers(

@@ -9,10 +9,11 @@ import typer
 
 from minrl.analysis.compare.brief import Brief
 from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.scored_models import describe_best_model
 from minrl.api.commands import CompareRequest, TableResult, run_compare
 from minrl.api.json_files import format_result_json
 from minrl.api.notes import NoteLogger
-from minrl.core.terminal import open_console
+from minrl.core.terminal import escape_unprintable, open_console
 from minrl.extras.gate.result import Gate
 
 
@@ -43,7 +44,7 @@ def _print_table(result: TableResult, request: CompareRequest, notes: NoteLogger
     if request.as_json:
         typer.echo(format_result_json(table), nl=False)
     elif request.is_brief:
-        _print_brief(table.brief, notes.flush)
+        _print_brief(table.brief, describe_best_model(table.comparisons, table.columns[0].endpoint), notes.flush)
     else:
         from minrl.analysis.publication.details import print_all_differences, print_pair_details
 
@@ -59,13 +60,15 @@ def _print_table(result: TableResult, request: CompareRequest, notes: NoteLogger
         typer.echo(path, err=request.markdown or request.as_json)
 
 
-def _print_brief(brief: Brief, print_notes: Callable[[], None]) -> None:
+def _print_brief(brief: Brief, best_model: str | None, print_notes: Callable[[], None]) -> None:
     """Prints the answer and its table, the notes on how the runs were read, and the next step."""
 
     console = open_console()
     print_text = partial(console.print, soft_wrap=not console.is_terminal)
     print_text(brief.answer, style="bold")
     print_text("\n".join(["", *brief.body]))
+    if best_model:
+        console.print(escape_unprintable(best_model), soft_wrap=True, markup=False)
     print_notes()
     next_step = f"Next: {brief.next_step} " if brief.next_step else ""
     print_text(f"{next_step}More: --details")

@@ -291,7 +291,7 @@ def view(study: StudyRuns, name: str, metric: str | None = None, at: Mapping[str
     """Builds one of the tables of ``minrl compare --view``.
 
     Args:
-        name: "gain", "conditions" or "best".
+        name: "gain", "conditions", "best" or "weights".
         metric: The metric to show. Defaults to the main one.
         at: Selects runs by the values of axes, such as ``{"rollout.n": 4}``.
 
@@ -301,7 +301,8 @@ def view(study: StudyRuns, name: str, metric: str | None = None, at: Mapping[str
     Raises:
         ConfigError: If the name is unknown, or the runs lack what the table needs.
     """
-    return views.build_table_view(Comparisons(study._sources, at=at, warns=True).at_all_values(), name, metric)
+    estimator = Comparisons(study._sources, at=at, warns=True)
+    return views.build_table_view(estimator if name == "weights" else estimator.at_all_values(), name, metric)
 
 
 def benchmarks(

@@ -50,6 +50,11 @@ from minrl.trainer.trial.forecast.estimate import TrialEstimate
 from minrl.trainer.trial.machine_needs import GPU_SIZE_TOPIC
 from minrl.trainer.trial.preflight import longest_prompt_tokens
 
+_NO_STATE_NOTE = (
+    "finished trials keep no optimizer state, so training them for longer starts from step 0: "
+    "trainer.keep_state=true keeps it"
+)
+
 
 class DryRunner(RayTuneRunner):
     """Prints the plan of `minrl sweep`, its time and all warnings, then the trials' states and how they differ.
@@ -105,6 +110,8 @@ class DryRunner(RayTuneRunner):
         else:
             with warn_on_error("the estimate of memory and disk space"):
                 needs = _print_resource_estimates(sweep, options, sweep.missing, target_machine, details, console)
+        if not all(trial.config.trainer.keep_state or not trial.config.trainer.steps for trial in to_run):
+            console.print(_NO_STATE_NOTE, soft_wrap=True)
         if to_run and details:
             with warn_on_error("the power estimate"):
                 _print_power_analysis(sweep, options.uri, console)

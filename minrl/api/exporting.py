@@ -10,6 +10,7 @@ from minrl.api.runs_request import RunsRequest, describe_incomplete_sweeps, read
 from minrl.api.study import Study, check_archive_path
 from minrl.core.errors import ConfigError
 from minrl.core.files import parse_user_path
+from minrl.core.values import pluralize
 
 
 def export_and_report(
@@ -21,6 +22,7 @@ def export_and_report(
     samples: bool,
     logs: bool,
     code: bool,
+    weights: bool,
     force: bool,
 ) -> None:
     """Takes the options of `Study.export`. Raises `ConfigError` for a wrong archive name before it reads any run."""
@@ -34,10 +36,13 @@ def export_and_report(
     sources = runs.find(notes)
     report_how_files_were_read(sources, notes)
     sweeps = read_runs(sources, ALL_KEYS, notes, environments=True)
-    manifest = Study(sweeps).export(target, keys=keys, samples=samples, force=force, logs=logs, code=code)
+    manifest = Study(sweeps).export(
+        target, keys=keys, samples=samples, force=force, logs=logs, code=code, weights=weights
+    )
 
     for line in describe_incomplete_sweeps(sweeps):
         print(line)
     for entry in manifest["sweeps"]:
-        print(f"{entry['name']}: {entry['trials']} trials, {entry['points']:,} points")
+        models = f", the weights of {pluralize(len(entry['weights']), 'trial')}" if weights else ""
+        print(f"{entry['name']}: {entry['trials']} trials, {entry['points']:,} points{models}")
     print(f"{target} ({target.stat().st_size / 1e6:.2f} MB)")

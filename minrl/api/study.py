@@ -11,8 +11,10 @@ from typing import Any
 
 import pandas as pd
 
+from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.user_names import find_variants, select_present_variants
 from minrl.analysis.measures.run_scores import add_score_columns
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import ARCHIVE_SUFFIX
 from minrl.analysis.runs.archive_writer import write_archive
 from minrl.analysis.runs.completeness import get_trial_states
@@ -90,7 +92,8 @@ class Study(StudyRuns):
           of several runs overstates its score, because the choice favours lucky evaluations.
         - score_key: the metric of ``score``. For a curve, ``val/...``, the score is its mean over the last quarter.
         - weights: the folder of the model that earned ``score``. It is missing if the model is not in the runs folder,
-          and if the score comes from a curve.
+          and if the score comes from a curve. Both are of the run's last end. ``view("weights")`` has them as they are
+          compared.
         """
         return self._pooled.cached(add_score_columns, lambda: add_score_columns(self._pooled))
 
@@ -305,6 +308,7 @@ class Study(StudyRuns):
         force: bool = False,
         logs: bool = False,
         code: bool = False,
+        weights: bool = False,
     ) -> dict[str, Any]:
         """Writes the runs to an archive, like ``minrl export``.
 
@@ -315,6 +319,8 @@ class Study(StudyRuns):
             force: Whether to replace an existing file.
             logs: Whether to include the logs of the trials, which may hold secrets.
             code: Whether to include the submitted code, which may hold secrets.
+            weights: Whether to include the models of the compared trials, so that others can evaluate them. With an
+                axis over the learning rate, these are the trials at each variant's best value.
 
         Returns:
             The archive's manifest.
@@ -327,7 +333,19 @@ class Study(StudyRuns):
         """
         check_archive_path(target := parse_user_path(os.fspath(path), "path"), force)
         patterns = None if keys is None else as_string_list(keys)
-        return dict(write_archive(target, self._sources, patterns, samples, force, logs, code))
+        compared = _list_compared_runs(self._sources) if weights else None
+        return dict(write_archive(target, self._sources, patterns, samples, force, logs, code, compared))
+
+
+def _list_compared_runs(sources: Sequence[Runs]) -> dict[str, int | None]:
+    """The ids of the finished runs that each sweep's comparison uses, with the step of its earlier end."""
+    compared = (Comparisons([source], checks=False).runs for source in sources)
+    return {
+        run_id: runs.until
+        for runs in compared
+        for run_id, state in zip(runs.read_column("run_id"), runs.read_column("state"), strict=True)
+        if state in ("done", "stopped")
+    }
 
 
 def check_archive_path(path: Path, force: bool) -> None:

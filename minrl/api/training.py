@@ -49,7 +49,10 @@ class Trial:
 
     @property
     def policy(self) -> Path | None:
-        """The folder of the trained model, in Hugging Face format. None if the trial has diverged."""
+        """The folder of the last weights, in Hugging Face format. None if the trial has diverged.
+
+        If the trial has averaged its weights, its result is that of ``policies/averaged`` in `path`.
+        """
         return self.path / "policy" if (self.path / "policy").is_dir() else None
 
     def __fspath__(self) -> str:

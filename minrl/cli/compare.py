@@ -42,8 +42,9 @@ ViewOption = Annotated[
     str | None,
     typer.Option(
         "--view",
-        metavar="gain|conditions|best",
-        help="Print another table: the gain from step 0, variants by conditions, or the best checkpoints.",
+        metavar="gain|conditions|best|weights",
+        help="Print another table: the gain from step 0, variants by conditions, the best checkpoints, or "
+        "the folder of the weights behind each score.",
     ),
 ]
 Require = Annotated[

@@ -30,6 +30,10 @@ def export_command(
     ] = False,
     logs: Annotated[bool, typer.Option("--logs", help="Include the trials' logs, which may hold secrets.")] = False,
     code: Annotated[bool, typer.Option("--code", help="Include the submitted code, which may hold secrets.")] = False,
+    weights: Annotated[
+        bool,
+        typer.Option("--weights", help="Include the models of the compared trials, so that others can evaluate them."),
+    ] = False,
     force: Annotated[bool, typer.Option("--force", help="Replace the archive if it exists.")] = False,
     *,
     location: LocationOptions,
@@ -48,4 +52,14 @@ def export_command(
     *sources, archive_name = given
     patterns = None if keys is None else [pattern.strip() for pattern in keys.split(",") if pattern.strip()]
     runs = build_runs_request("export", sources, location, reading.to_read_options())
-    export_and_report(runs, archive_name, patterns, PrintedNotes(), samples=samples, logs=logs, code=code, force=force)
+    export_and_report(
+        runs,
+        archive_name,
+        patterns,
+        PrintedNotes(),
+        samples=samples,
+        logs=logs,
+        code=code,
+        weights=weights,
+        force=force,
+    )

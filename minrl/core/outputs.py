@@ -12,7 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from minrl.core.errors import ConfigError
-from minrl.core.files import cache_folder, find_free_path, write_atomically
+from minrl.core.files import cache_folder, find_free_path, link_or_copy, write_atomically
 
 log = logging.getLogger(__name__)
 
@@ -43,8 +43,8 @@ def _get_receipt(path: Path) -> Path | None:
     return None if folder is None else folder / "outputs" / hashlib.sha256(bytes(path.resolve())).hexdigest()
 
 
-def write_new_folder(folder: Path, files: Mapping[str, bytes]) -> None:
-    """Writes the files by their relative paths. The folder appears complete or not at all.
+def write_new_folder(folder: Path, files: Mapping[str, bytes | Path]) -> None:
+    """Writes the files by their relative paths, or copies them. The folder appears complete or not at all.
 
     Raises `ConfigError` if it exists or cannot be written.
     """
@@ -56,7 +56,10 @@ def write_new_folder(folder: Path, files: Mapping[str, bytes]) -> None:
             for path, content in files.items():
                 file = Path(scratch, "new", path)
                 file.parent.mkdir(parents=True, exist_ok=True)
-                file.write_bytes(content)
+                if isinstance(content, Path):
+                    link_or_copy(content.resolve(), file)
+                else:
+                    file.write_bytes(content)
             Path(scratch, "new").rename(folder)
     except OSError as error:
         raise ConfigError(f"cannot write {folder} ({error.strerror}): name another folder with --out") from error

@@ -33,7 +33,9 @@ FINAL_PREFIX = FINAL + keys.AVERAGE_AT
 CURVE_PREFIX = CURVE + keys.AVERAGE_AT
 PASS_AT = "pass_at_"  # followed by k
 NOTABLE_CUT_OFF_SHARE = 0.1  # summaries show the share of cut-off responses from here on
-_WEIGHTS_FOLDERS = {AVERAGED: "policies/averaged", FINAL: "policy"}
+_OUTPUT = "output"  # each trial of a custom trainer has this folder, also if it saves no model
+_FOLDERS_BY_SECTION = {"averaged": ("policies/averaged",), "final": ("policy", _OUTPUT)}
+WEIGHTS_FOLDERS = tuple(name for names in _FOLDERS_BY_SECTION.values() for name in names)
 
 
 @dataclass(frozen=True)
@@ -117,14 +119,20 @@ def find_largest_k_key(logged: Collection[str], name: str) -> str | None:
     return name + max(response_counts, key=int) if response_counts else None
 
 
-def find_scored_weights(trial_folder: Path, key: str) -> Path | None:
-    """The folder of the model that the metric `key` has evaluated; None if the trial does not store it.
+def list_weights_folders(key: str) -> Sequence[str]:
+    """The folders in which a trial may have the model that the metric `key` has evaluated, also on a benchmark.
 
-    It is also None for the held-out curve, because each point of a curve comes from other weights.
+    There are none for the held-out curve, because each point of a curve comes from other weights.
     """
-    for evaluation, name in _WEIGHTS_FOLDERS.items():
-        if key.startswith(evaluation) and (trial_folder / name).is_dir():
-            return trial_folder / name
+    section = keys.split_evaluation_key(key)[1].partition("/")[0]
+    return _FOLDERS_BY_SECTION.get(section, ())
+
+
+def find_scored_weights(trial_folder: Path, key: str) -> Path | None:
+    """The one of `list_weights_folders` that the trial has; None if it stores no such model."""
+    for folder in (trial_folder / name for name in list_weights_folders(key)):
+        if folder.is_dir() and (folder.name != _OUTPUT or any(folder.iterdir())):
+            return folder
     return None
 
 

@@ -16,6 +16,13 @@ class ImportedPlan(TypedDict):
     imported: ImportMetadata
 
 
+class ArchivedModels(TypedDict):
+    """The folders of an archive that have the models of one run."""
+
+    folder: str  # stands for the trial's folder
+    base: NotRequired[str]  # its base model. Absent: minrl has not trained that, or it was gone
+
+
 class ArchivedSweep(TypedDict):
     """One sweep or imported study of an archive."""
 
@@ -34,6 +41,7 @@ class ArchivedSweep(TypedDict):
     plan: Plan | ImportedPlan | None  # None if its store had none
     origins: NotRequired[dict[str, dict[str, Any]]]  # each origin.json, by its digest. Absent: its runs have none
     ends: NotRequired[dict[str, list[int]]]  # by run_id, the steps of its earlier ends. Absent: it has none of them
+    weights: NotRequired[dict[str, ArchivedModels]]  # by run_id. Absent: it has no models
 
 
 class ArchiveManifest(TypedDict):

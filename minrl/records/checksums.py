@@ -42,6 +42,11 @@ def read_checksums(folder: Path) -> list[str]:
     return lines.splitlines()
 
 
+def read_file_digests(folder: Path) -> dict[str, str]:
+    """The recorded SHA-256 of each file, by its path in the folder. Raises like `read_checksums`."""
+    return {match[2]: match[1] for match in map(_LINE.fullmatch, read_checksums(folder)) if match}
+
+
 def find_checksum_mismatches(folder: Path, below: str = "", with_known: bool = True) -> list[Path]:
     """The files that are missing or have changed since the checksums were written. `below` is a prefix of their paths.
 

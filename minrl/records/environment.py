@@ -98,7 +98,8 @@ class TrialEnvironment(TypedDict, total=False):
     rehearsal_s: float  # how long that took. Absent: no step was taken twice
     trained: StoredTrainingEnd  # only while a command has trained, and its evaluation is left
     taken_from: str  # the sweep from which it was copied. Absent: it was not
-    restored_from: str  # the archive from which it was restored, without its weights. Absent: it was not
+    restored_from: str  # the archive from which it was restored. Absent: it was not
+    restored_weights: bool  # that archive had its models. Absent: it had none
 
     # Only earlier releases wrote these, and only `records.upgrade` reads them
     episode_version: int | None

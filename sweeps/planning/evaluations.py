@@ -28,6 +28,7 @@ from minrl.sweeps.planning.ledger import MAIN_RESULT, TrialState, read_ledger
 from minrl.sweeps.planning.matched_trial import MatchedTrial
 from minrl.sweeps.planning.plan_changes import format_trial_names
 from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.sweeps.planning.work_sources import WorkSource
 from minrl.trainer.custom_code.permission import check_task_code_allowed
 from minrl.trainer.evaluation.named import FINAL_SETTINGS, apply_evaluation_settings, list_task_modules
 from minrl.trainer.evaluation.planned import KnownResult, PlannedEvaluation
@@ -241,9 +242,19 @@ def describe_evaluations(evaluations: Sequence[NamedEvaluation], matches: Sequen
     for match in matches:
         trial, row = match.trial, match.row
         if trial.unreachable_results and row.state is not TrialState.diverged:  # which never had a model to evaluate
-            rows_by_names[", ".join(name or MAIN_RESULT for name in trial.unreachable_results)].append(row)
-    for joined, group in rows_by_names.items():
+            joined = ", ".join(name or MAIN_RESULT for name in trial.unreachable_results)
+            rows_by_names[joined, _is_from_archive(match)].append(row)
+    for (joined, is_from_archive), group in rows_by_names.items():
+        advice = "restore the weights, or add --retrain to train again"
+        if is_from_archive:
+            advice = "their archive has none. `minrl export --weights` includes those of the compared trials"
         yield (
             f"warning: no saved model is left to evaluate {joined} for {pluralize(len(group), 'trial')} "
-            f"({format_trial_names(group)}): restore the weights, or add --retrain to train again"
+            f"({format_trial_names(group)}): {advice}"
         )
+
+
+def _is_from_archive(match: MatchedTrial) -> bool:
+    if (folder := match.trained_folder) is None:
+        return match.source is WorkSource.archive
+    return "restored_from" in TrialRecord(folder).environment()

@@ -29,7 +29,11 @@ class FinishedElsewhere(Protocol):
 
     @property
     def folder(self) -> Path | None:
-        """None if it has none, and so no models."""
+        """None if it has none."""
+
+    @property
+    def packs_models(self) -> bool:
+        """Whether it has models outside a folder."""
 
     @property
     def plan(self) -> Plan | None:

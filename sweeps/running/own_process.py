@@ -20,6 +20,7 @@ from minrl.records.reevaluation import read_all_metric_lines, read_final_metric_
 from minrl.records.repair import repair_trial_record
 from minrl.records.source import TrialSource, write_trial_source
 from minrl.records.submissions import SubmissionRecord
+from minrl.records.tracking.contents import read_trial_score
 from minrl.records.tracking.parent import sync_sweep_to_mlflow
 from minrl.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from minrl.sweeps.planning.trials import PlannedTrial
@@ -189,6 +190,9 @@ def _print_summary(status: TrialStatus, record: TrialRecord, runs_dir: Path, eva
         lines = read_all_metric_lines(record) if evaluation is None else _read_lines_as_final(record, evaluation)
         for line in format_trial_summary(lines, status.steps if status.state.final else None):
             print(line)
+        score = read_trial_score(record) if done else None
+        if score is not None and score.weights not in (None, path):
+            print(f"the weights behind the {score.measure.name}: {score.weights}")
     if done:
         print("next:", format_cli_command(f"evaluate {shlex.quote(str(record.path))} --show 4", runs_dir))
 

@@ -229,6 +229,7 @@ def attach_evaluations(sweep: PlannedSweep, storage: Storage, missing: list[str]
     for match, planned, known in zip(sweep.matches, by_trial, known_by_trial, strict=True):
         trial, folder = match.trial, match.trained_folder
         has_weights = not match.is_trained or (folder is not None and storage.has_saved_models(folder))
+        has_weights |= trial.elsewhere is not None and trial.elsewhere.packs_models
         adopted = tuple(adopt_stored_key(evaluation, trial.recipe, known, present) for evaluation in planned)
         known_keys = {result.key for result in known}
         lacking = tuple(

@@ -50,7 +50,7 @@ def write_archive_project(source: str, out: Path | None, allowed: Collection[str
     _require_consent(source, code, allowed)
     file = (out or Path(spec.name)) / f"{spec.name}.yaml"
     text = format_sweep_content(content, f"The study {spec.name}, from {escape_unprintable(archive.name)}.")
-    write_new_folder(file.parent, {**code, file.name: text.encode(), archive.name: archive.read_bytes()})
+    write_new_folder(file.parent, {**code, file.name: text.encode(), archive.name: archive})
     lines = [f"wrote {file.parent}: {join_truncated([file.name, archive.name, *code], 6)}"]
     lines += _describe_missing_parts(inputs, code, text)
     lines += ["", "next:", f"  cd {shlex.quote(str(file.parent))}"]

@@ -10,6 +10,7 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.archive import read_archive
+from minrl.analysis.runs.archive_weights import read_packed_models
 from minrl.analysis.runs.earlier_ends import keep_last_ends
 from minrl.analysis.runs.evaluations import HEADLINE, LoggedEvaluation, read_logged_evaluations
 from minrl.analysis.runs.frames import ORIGIN
@@ -35,6 +36,7 @@ from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.planning.work_sources import WorkSource
 from minrl.sweeps.trainers.registry import get_trial_trainer
 from minrl.trainer.evaluation.planned import KnownResult
+from minrl.trainer.evaluation.result_files import ResultFiles
 from minrl.trainer.recording.recipes import Recipe
 
 
@@ -54,7 +56,13 @@ class ArchivedTrial:
         return self.runs.plan
 
     def list_results(self) -> list[KnownResult]:
-        return [KnownResult(logged.key, logged.settings) for logged in self.results.values()]
+        return [
+            KnownResult(logged.key, logged.settings, files=list_read_files(logged)) for logged in self.results.values()
+        ]
+
+    @property
+    def packs_models(self) -> bool:
+        return self.row["run_id"] in read_packed_models(self.runs).by_run
 
     @property
     def origin(self) -> Origin | None:
@@ -73,6 +81,10 @@ class ArchivedTrial:
         former = LoggedEvaluation(result=next((entry.get("evaluate", "") for entry in entries), ""))
         logged = {HEADLINE: former, **read_logged_evaluations(self.runs)[self.row["run_id"]]}
         return {name: entry for name, entry in logged.items() if entry.key}
+
+
+def list_read_files(logged: LoggedEvaluation) -> ResultFiles:
+    return ResultFiles(dict(logged.files), is_archived=bool(logged.files))
 
 
 def select_archived(trials: Sequence[PlannedTrial]) -> dict[str, ArchivedTrial]:

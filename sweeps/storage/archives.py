@@ -1,12 +1,13 @@
 """Implements --reuse: restores finished trials from an archive of `minrl export`, so that they are not trained again.
 
-A restored trial has the archive's metrics, evaluations and samples. It has no weights, so it cannot be evaluated again
-or trained further.
+A restored trial has the archive's metrics, evaluations, samples and earlier ends. With the archive's weights, it can be
+evaluated again. It has no checkpoint, so it cannot be trained further.
 """
 
 import shutil
-from collections.abc import Mapping, Sequence
-from functools import cache
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, cast
 
@@ -16,18 +17,23 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
 from minrl.analysis.runs.archive import read_extra_table
+from minrl.analysis.runs.archive_weights import read_packed_models
+from minrl.analysis.runs.earlier_ends import read_earlier_ends
 from minrl.analysis.runs.evaluations import (
     HEADLINE,
-    find_stored_folder,
     list_evaluation_folders,
     read_logged_evaluations,
 )
 from minrl.analysis.runs.frames import SYSTEM_TEXT
 from minrl.analysis.runs.samples import AVERAGED_FOLDER, FINAL_FOLDER, RESPONSE_FOLDERS, SOLVED_FOLDER
+from minrl.analysis.runs.step_tables import find_archived_table
 from minrl.core import keys
+from minrl.core.file_hashes import hash_json
 from minrl.core.files import RUNS_FORMAT_VERSION
+from minrl.records.cached_folders import ensure_cached_folder
 from minrl.records.checksums import write_checksums
 from minrl.records.directory import (
+    ENDS_DIR,
     LifecycleState,
     MetricLine,
     TrialRecord,
@@ -37,9 +43,11 @@ from minrl.records.environment import TrialEnvironment
 from minrl.records.origin import write_origin
 from minrl.records.reevaluation import write_final_metrics
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.sweeps.storage.archived_trials import ArchivedTrial
+from minrl.sweeps.storage.archived_trials import ArchivedTrial, list_read_files
+from minrl.sweeps.storage.trial import BASES_DIR
 from minrl.sweeps.storage.trial_reuse import STAGING_PREFIX
 from minrl.trainer.evaluation.size import EvaluationSize
+from minrl.trainer.recording.content_hashes import weights_hash
 
 # Entries of environment.json. An archive has them once for each combination of `_CODE_AND_HARDWARE`.
 _MACHINE_KEYS = ("python", "versions", "platform", "cpu", "cores", "gpus")
@@ -60,25 +68,68 @@ def restore_archived_trials(
         target = sweep_dir / trial.directory
         if archived is None or TrialRecord(target).exists or (target / "metrics.jsonl").exists():
             continue
-        runs, run_id = archived.runs, archived.row["run_id"]
-        tables = {
-            kind: read_table(runs.source, runs.sweep, find_stored_folder(kind, runs, run_id))
-            for kind in (SOLVED_FOLDER, *list_evaluation_folders(runs, with_responses=True), *RESPONSE_FOLDERS)
-        }
         staging_dir = sweep_dir / f"{STAGING_PREFIX}.{target.name}"
         shutil.rmtree(staging_dir, ignore_errors=True)
-        _write_trial_record(TrialRecord(staging_dir), trial, archived, tables)
+        try:
+            models = _unpack_models(archived, trial, staging_dir, sweep_dir.parent / BASES_DIR)
+            for folder, version, at_end in _iter_ends(staging_dir, trial, archived):
+                _write_trial_record(TrialRecord(folder), version, at_end, _read_tables(at_end, read_table), models)
+        except BaseException:  # unpacked weights are large
+            shutil.rmtree(staging_dir, ignore_errors=True)
+            raise
         shutil.rmtree(target, ignore_errors=True)  # at most the log of a process that was waiting for its base model
         staging_dir.rename(target)
         restored[trial.identity.trial_id] = Path(archived.runs.source).name
     return restored
 
 
+def _unpack_models(archived: ArchivedTrial, trial: PlannedTrial, folder: Path, bases_dir: Path) -> TrialEnvironment:
+    """Unpacks the trial's models into `folder`, and its base model. Returns what its environment.json says of them."""
+    if not archived.packs_models:
+        return {}
+    packed, run_id = read_packed_models(archived.runs), archived.row["run_id"]
+    packed.unpack_trial(run_id, folder)
+    if "base" not in packed.by_run[run_id]:
+        return {"restored_weights": True}
+    base, recorded = bases_dir / trial.base, archived.row.get(keys.PARAM_BASE_WEIGHTS)
+    if base.is_dir() and isinstance(recorded, str) and weights_hash(base) != recorded:  # trained on another processor
+        base = bases_dir / hash_json([trial.base, recorded])
+    ensure_cached_folder(base, "the base model", partial(packed.unpack_base, run_id))
+    return {"restored_weights": True, "base_id": base.name}
+
+
+def _iter_ends(
+    folder: Path, trial: PlannedTrial, archived: ArchivedTrial
+) -> Iterator[tuple[Path, PlannedTrial, ArchivedTrial]]:
+    """The trial at its last end and at each earlier one, with the folder for that."""
+    yield folder, trial, archived
+    for step, runs in archived.runs.cached(read_earlier_ends, partial(read_earlier_ends, archived.runs)).items():
+        for row in runs.runs[runs.runs["run_id"] == archived.row["run_id"]].to_dict("records"):
+            config = replace(trial.config, trainer=replace(trial.config.trainer, steps=step))
+            yield (
+                folder / ENDS_DIR / f"step_{step}",
+                replace(trial, config=config),
+                replace(archived, runs=runs, row=row),
+            )
+
+
+def _read_tables(
+    archived: ArchivedTrial, read_table: Callable[[str, str, str], pa.Table | None]
+) -> dict[str, pa.Table | None]:
+    runs, run_id = archived.runs, archived.row["run_id"]
+    kinds = (SOLVED_FOLDER, *list_evaluation_folders(runs, with_responses=True), *RESPONSE_FOLDERS)
+    return {kind: read_table(runs.source, runs.sweep, find_archived_table(kind, runs, run_id)) for kind in kinds}
+
+
 def _write_trial_record(
-    record: TrialRecord, trial: PlannedTrial, archived: ArchivedTrial, tables: Mapping[str, pa.Table | None]
+    record: TrialRecord,
+    trial: PlannedTrial,
+    archived: ArchivedTrial,
+    tables: Mapping[str, pa.Table | None],
+    models: TrialEnvironment,
 ) -> None:
     by_step = {kind: _split_run_by_step(table, archived.row["run_id"]) for kind, table in tables.items()}
-    record.create(trial.config, trial.identity, _build_environment(archived, trial, by_step[SOLVED_FOLDER]))
+    record.create(trial.config, trial.identity, _build_environment(archived, trial, by_step[SOLVED_FOLDER]) | models)
     if archived.origin is not None:
         write_origin(record, archived.origin)
     for kind, steps in by_step.items():
@@ -96,7 +147,7 @@ def _write_trial_record(
     record.replace_metrics(_fill_step_gaps(lines))
     for line in _build_metric_lines(metric_rows[is_planned]):
         if main is not None:
-            write_final_metrics(record, line, {"name": HEADLINE, "key": main.key})
+            write_final_metrics(record, line, {"name": HEADLINE, "key": main.key} | list_read_files(main).to_request())
             continue
         last_k = by_step[FINAL_FOLDER][line.step]["responses"][0].as_py()
         k = (by_step[AVERAGED_FOLDER] or by_step[FINAL_FOLDER])[line.step]["responses"][0].as_py()
@@ -106,6 +157,7 @@ def _write_trial_record(
         prefix = f"{keys.EVALUATIONS}/{name}/"
         named_rows = metric_rows.assign(key=names.str.removeprefix(prefix))[names.str.startswith(prefix)]
         settings = {"overrides": list(logged.settings), "fingerprint": logged.fingerprint, "key": logged.key}
+        settings |= list_read_files(logged).to_request()
         for line in _build_metric_lines(named_rows):
             write_final_metrics(record.evaluation_record(name), line, settings)
     write_checksums(record.path, record.permanent_files())

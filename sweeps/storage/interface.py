@@ -82,15 +82,19 @@ class Storage:
         return file.stat().st_uid == os.getuid()
 
     def has_saved_models(self, trial: Path) -> bool:
-        """Whether a finished trial can be evaluated. One from an archive, or without its weights, cannot."""
+        """Whether a finished trial can be evaluated. One without its weights cannot."""
         record = TrialRecord(trial)
         is_damaged = next(find_record_damage(record), None) is not None
         return is_damaged or self._has_weights(record)  # it is repaired first, and its job reports missing weights
 
     def _has_weights(self, record: TrialRecord) -> bool:
         folders = get_trial_trainer(record.config()).list_model_folders(record)
-        is_restored = "restored_from" in record.environment()
-        return not is_restored and all((record.path / folder).is_dir() for folder in folders)
+        return not is_restored_without_weights(record) and all((record.path / folder).is_dir() for folder in folders)
+
+
+def is_restored_without_weights(record: TrialRecord) -> bool:
+    environment = record.environment()
+    return "restored_from" in environment and not environment.get("restored_weights")
 
 
 SHARED_DISK = Storage()

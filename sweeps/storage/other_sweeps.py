@@ -26,6 +26,7 @@ class OtherSweepTrial:
 
     folder: Path
     source = WorkSource.other_sweep
+    packs_models = False
 
     @property
     def name(self) -> str:

@@ -24,19 +24,23 @@ _evaluated_modules: set[str] = set()  # the files of those that evaluations in t
 
 @dataclass(frozen=True)
 class ResultFiles:
-    """By their names in the project. read: with their versions. written: the code's outputs, such as a cache."""
+    """By their names in the project. read: with their versions. written: the code's outputs, such as a cache.
+
+    is_archived: the result comes from an archive, so this project may never have had the files.
+    """
 
     read: Mapping[str, str] = field(default_factory=dict)
     written: tuple[str, ...] = ()
+    is_archived: bool = False
 
     def to_request(self) -> dict[str, Any]:
         """The entries that are stored with the result."""
-        entries = {"files": dict(self.read), "written": list(self.written)}
+        entries = {"files": dict(self.read), "written": list(self.written), "archived": self.is_archived}
         return {name: entry for name, entry in entries.items() if entry}
 
     @classmethod
     def from_request(cls, request: Mapping[str, Any]) -> Self:
-        return cls(request.get("files", {}), tuple(request.get("written", ())))
+        return cls(request.get("files", {}), tuple(request.get("written", ())), request.get("archived", False))
 
 
 class PresentFiles:
@@ -54,7 +58,8 @@ class PresentFiles:
             versions = read_file_versions(paths.values())
         for name, path in paths.items():
             self._versions[name] = versions[path] or (None if name.startswith(("/", "~/")) else ABSENT)
-        return {name: now for name in names if (now := self._versions[name]) not in (None, files.read[name]) and now}
+        edits = {name: now for name in names if (now := self._versions[name]) and now != files.read[name]}
+        return {name: now for name, now in edits.items() if now != ABSENT or not files.is_archived}
 
 
 def describe_loaded_files(config: TrialConfig, trial: Path) -> ResultFiles:

@@ -9,6 +9,7 @@ import pandas as pd
 
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PLUS_MINUS
+from minrl.analysis.compare.scored_models import list_scored_models
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, choose_mean_heading
 from minrl.analysis.measures.end_scores import END_SCORE_ALIASES
 from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_table_endpoints, infer_better_direction
@@ -25,6 +26,7 @@ _BEST_WARNING = (
     "Warning: each best checkpoint was chosen on the same data that scores it. These values are too good, more so for "
     "noisy runs, and get no test."
 )
+_BEST_RUN_WARNING = "The best run's score is too high, because the choice favours a lucky evaluation."
 
 
 @dataclass(frozen=True, repr=False)
@@ -32,7 +34,7 @@ class View:
     """A table as a data frame and as text.
 
     Attributes:
-        frame: One row per grid cell, in the metric's unit.
+        frame: One row per grid cell, or per run for "weights", in the metric's unit.
         lines: The same table as text, with its notes.
     """
 
@@ -213,8 +215,28 @@ def _build_conditions_view(comparisons: Comparisons, metric: str) -> View:
     return View(frame.rename_axis(index="point", columns=None).reset_index(allow_duplicates=True), [title, *lines])
 
 
+def _build_weights_view(comparisons: Comparisons, metric: str) -> View:
+    """A row for each compared run."""
+    models = list_scored_models(comparisons, metric)
+    if not models:
+        raise ConfigError(f"no finished run has {metric}")
+    name = comparisons.endpoints.resolve(metric)
+    if name in END_SCORE_ALIASES:  # the variants have different evaluations
+        name = "score"
+    records, rows = [], [["", "seed", "step", "score", "weights"]]
+    for model in models:
+        folder = model.weights.folder and str(model.weights.folder)
+        records.append((model.run_id, model.point, model.seed, model.step, model.score, folder, model.weights.note))
+        score = _format_endpoint_value(comparisons, name, model.score)
+        rows.append([model.point, str(model.seed), str(model.step), score, str(model.weights)])
+    frame = pd.DataFrame(records, columns=["run_id", "point", "seed", "step", "score", "weights", "note"])
+    title = f"The model behind each score: {_format_endpoint_title(comparisons, name)}"
+    return View(frame, [title, *align_columns(rows, "lrrrl"), _BEST_RUN_WARNING])
+
+
 VIEWS: Mapping[str, Callable[[Comparisons, str], View]] = {
     "gain": _build_gain_view,
     "conditions": _build_conditions_view,
     "best": _build_best_checkpoint_view,
+    "weights": _build_weights_view,
 }

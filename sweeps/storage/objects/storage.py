@@ -12,7 +12,7 @@ from minrl.core.errors import ConfigError
 from minrl.records.copy_rules import find_private_files
 from minrl.records.directory import TrialRecord
 from minrl.records.plan import PLAN_FILE, SUBMISSIONS_DIR
-from minrl.sweeps.storage.interface import Storage
+from minrl.sweeps.storage.interface import Storage, is_restored_without_weights
 from minrl.sweeps.storage.objects.bucket import Bucket
 from minrl.sweeps.storage.objects.folder import ObjectStorageFolder
 from minrl.sweeps.storage.objects.trial import SyncedTrialStorage
@@ -75,4 +75,4 @@ class ObjectStorage(Storage):
 
     def _has_weights(self, record: TrialRecord) -> bool:
         """This machine may have only the trial's records."""
-        return not record.environment().get("restored_from")
+        return not is_restored_without_weights(record)
