@@ -137,7 +137,8 @@ def evaluate_claims(
     """
     catalogue = catalogue or load_claims()
     variants = None if catalogue.names_methods else list(catalogue.roles.values())
-    pooled = pool_sweeps(select_compared_ends(sources, variants), accept)
+    by_step = any(test.budget is XAxis.step for claim in catalogue.claims for test in claim.tests)
+    pooled = pool_sweeps(select_compared_ends(sources, variants, by_step), accept)
     catalogue, confirms = _select_claims(catalogue, sources, pooled, confirm)
     family_sizes = {question: len(claims) for question, claims in catalogue.by_question.items()}
     if only is not None:

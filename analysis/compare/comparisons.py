@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -42,6 +43,7 @@ from minrl.analysis.measures.metric_aliases import is_logged
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, slices
 from minrl.analysis.runs.axis_rules import list_best_axes, list_tunable_axes
+from minrl.analysis.runs.common_end import choose_common_end
 from minrl.analysis.runs.comparability import list_varied_settings
 from minrl.analysis.runs.earlier_ends import select_compared_ends
 from minrl.analysis.runs.pool import pool_sweeps
@@ -124,7 +126,20 @@ class Comparisons:
         choose_by: the metric that decides best values; by default, or if no direction of it is better, the headline.
         The other arguments are those of `compare_variants`.
         """
-        sources = select_compared_ends(sources, variants)
+        self._reopen: Callable[[XAxis], Comparisons] | None = None  # if another budget needs other ends
+        if (end := choose_common_end(sources, variants)) is not None and end.is_lasting:
+            self._reopen = partial(
+                Comparisons,
+                sources,
+                variants,
+                at,
+                accept,
+                checks=checks,
+                unpaired=unpaired,
+                warns=warns,
+                choose_by=choose_by,
+            )
+        sources = select_compared_ends(sources, variants, by_step=budget is XAxis.step)
         pooled = pool_sweeps(sources, accept or warns)
         planned = [str(trial["variant"]) for trial in pooled.missing]
         runs = add_untrained_variant(slices.select_by_settings(pooled, at or {}), variants or ())
@@ -177,6 +192,10 @@ class Comparisons:
 
     def at_budget(self, budget: XAxis) -> Comparisons:
         """The same runs at another budget than steps. Raises `ConfigError` if no run has logged it."""
+        if self._reopen is not None:
+            reopened = self._reopen(budget)
+            reopened.options = self.options
+            return reopened if self.best is not None else reopened.at_all_values()
         changed = copy(self)
         changed.budget = self._require_logged_budget(budget)
         changed.endpoints = EndpointLookup(self.runs, budget)

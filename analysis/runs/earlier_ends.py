@@ -23,10 +23,15 @@ from minrl.records.earlier_ends import find_earlier_end
 from minrl.records.repair import find_record_damage
 
 
-def select_compared_ends(sources: Sequence[Runs], variants: Collection[str] | None = None) -> list[Runs]:
-    """The runs as comparisons of these variants use them: at `choose_common_end`, and otherwise unchanged."""
+def select_compared_ends(
+    sources: Sequence[Runs], variants: Collection[str] | None = None, by_step: bool = True
+) -> list[Runs]:
+    """The runs as comparisons of these variants use them: at `choose_common_end`, and otherwise unchanged.
+
+    by_step: they are compared at equal steps. At another budget, a cheap variant needs its further steps.
+    """
     end = choose_common_end(sources, variants)
-    if end is None:
+    if end is None or (end.is_lasting and not by_step):
         return list(sources)
     return [runs.cached(end, partial(_rewind_runs, runs, end)) for runs in sources]
 

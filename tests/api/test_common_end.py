@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from minrl import open_study
+from minrl.analysis.measures.x_axis import XAxis
 from minrl.config.compose import compose
 from minrl.core import keys
 from minrl.records.directory import LifecycleState, MetricLine, TrialIdentity, TrialRecord, TrialStatus
@@ -15,6 +16,7 @@ from minrl.records.result_versions import RESULTS_VERSION
 from minrl.trainer.recording.resuming import update_record_for_resume
 
 ALGORITHMS = {"grpo": "grpo", "raftpp": "raftpp", "raft": "raft", "long": "grpo"}
+TOKENS = {"raftpp": 100}  # in each step
 SLOPES = {"grpo": 0.01, "raftpp": 0.02, "raft": 0.03}  # the accuracy that an algorithm gains in each step
 
 
@@ -47,7 +49,8 @@ def train(variant, steps, seeds=range(3), sweep="s"):
         slope = SLOPES[ALGORITHMS[variant]] + random.Random(record.path.name).uniform(0, 1e-4)
         for step in range(len(record.metric_lines()), steps + 1):
             accuracy = 0.2 + slope * step
-            record.append_metrics(step, {keys.REWARD_ACCURACY: accuracy, "val/all/average_at_4": accuracy})
+            metrics = {keys.REWARD_ACCURACY: accuracy, "val/all/average_at_4": accuracy}
+            record.append_metrics(step, metrics | {XAxis.generated_tokens.key: step * TOKENS.get(variant, 150)})
         final = {keys.average_at(8): accuracy, keys.PROBLEMS: 100}
         metrics = {keys.final_key(keys.VAL_ALL, name): value for name, value in final.items()}
         write_final_metrics(record, MetricLine(steps, 0, metrics), {})
@@ -80,6 +83,16 @@ def test_a_continued_variant_is_compared_at_the_common_end(source):
     assert not study.require("accuracy >= 0.06", of="raftpp", against="grpo")
     assert measure(open_study(source, until=6)) == (3, 8, None)
     assert study.runs["score"].max() == pytest.approx(0.32, abs=0.001)
+
+
+def test_equal_tokens_use_the_further_steps():
+    continue_one_variant()
+    study, longest = open_study("s"), open_study("s", until=6)
+    effect = longest.compare("raftpp", "grpo", budget="generated_tokens").effect
+    assert effect > 0.07  # 6 steps of 2 points, and 4 steps of 1
+    assert study.compare("raftpp", "grpo", budget="generated_tokens").effect == effect
+    at_tokens = study.table("grpo").comparisons.at_budget(XAxis.generated_tokens)
+    assert at_tokens.try_compare("raftpp", "grpo", "score").effect == effect
 
 
 def test_claims_use_the_common_end():

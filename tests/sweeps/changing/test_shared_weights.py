@@ -77,6 +77,7 @@ def list_models(study, runs="runs", metric=None):
     return list(zip(frame["point"], frame["step"], frame["score"].round(3), strict=True))
 
 
+@pytest.mark.long
 @pytest.mark.thorough
 def test_each_score_names_its_weights(study):
     submit(study)
@@ -121,6 +122,7 @@ def rewrite_archive(source, target, change):
             new.writestr(*change(name, old.read(name)))
 
 
+@pytest.mark.long
 @pytest.mark.thorough
 def test_corrupted_weights_neither_leave_nor_arrive(study):
     submit(study)
@@ -142,6 +144,7 @@ def test_corrupted_weights_neither_leave_nor_arrive(study):
     assert not (study.folder / "new.zip").exists()
 
 
+@pytest.mark.long
 @pytest.mark.thorough
 def test_an_edit_of_a_graders_file_repeats_an_archived_evaluation(study):
     key = study.folder / "key.txt"
