@@ -89,7 +89,7 @@ def test_equal_tokens_use_the_further_steps():
     continue_one_variant()
     study, longest = open_study("s"), open_study("s", until=6)
     effect = longest.compare("raftpp", "grpo", budget="generated_tokens").effect
-    assert effect > 0.07  # 6 steps of 2 points, and 4 steps of 1
+    assert effect == pytest.approx(0.02 * 5.25 - 0.01 * 3.5, abs=0.001)  # their mean steps from 450 to 600 tokens
     assert study.compare("raftpp", "grpo", budget="generated_tokens").effect == effect
     at_tokens = study.table("grpo").comparisons.at_budget(XAxis.generated_tokens)
     assert at_tokens.try_compare("raftpp", "grpo", "score").effect == effect

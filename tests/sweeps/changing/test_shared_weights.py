@@ -78,7 +78,6 @@ def list_models(study, runs="runs", metric=None):
 
 
 @pytest.mark.long
-@pytest.mark.thorough
 def test_each_score_names_its_weights(study):
     submit(study)
     submit(study, BENCHMARK, longer=True)
@@ -123,7 +122,6 @@ def rewrite_archive(source, target, change):
 
 
 @pytest.mark.long
-@pytest.mark.thorough
 def test_corrupted_weights_neither_leave_nor_arrive(study):
     submit(study)
     study.minrl("export", "week", "w.zip", "--weights")
@@ -145,7 +143,6 @@ def test_corrupted_weights_neither_leave_nor_arrive(study):
 
 
 @pytest.mark.long
-@pytest.mark.thorough
 def test_an_edit_of_a_graders_file_repeats_an_archived_evaluation(study):
     key = study.folder / "key.txt"
     key.write_text("first")
