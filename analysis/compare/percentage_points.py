@@ -51,7 +51,9 @@ class NumberFormat:
             return ""
         if self.point_size is None:
             return format_metric_value(value, self.scale, 3, sign)
-        points = round(value / self.point_size, 9) + 0.0  # a rounding error is no reason for "-0.0"
+        points = value / self.point_size
+        if abs(points) < 1e-9:  # a rounding error is no reason for "-0.0"
+            points = 0.0
         return f"{points:{sign}.{2 if 0.005 <= abs(points) < 0.05 else 1}f}"
 
     def mean(self, value: float) -> str:
