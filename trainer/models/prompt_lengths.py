@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 
 from minrl.config import RolloutConfig, TrialConfig, every_rank_samples
 from minrl.config.choices import GeneratorBackend
-from minrl.config.sampling import longest_response_limit
+from minrl.config.evaluation import count_greedy_responses
+from minrl.config.sampling import longest_response_limit, problems_per_sampler_call
 from minrl.core.errors import ConfigError
 from minrl.core.rollout import Continuation, Problem
 from minrl.trainer.models.prompts import (
@@ -106,6 +107,9 @@ def peak_tokens_in_flight(config: TrialConfig, prompt_tokens: int) -> int:
     rollout, evaluation = config.rollout, config.evaluation
     can_split_groups = rollout.backend is not GeneratorBackend.transformers
     ranks = config.engine.ranks if every_rank_samples(config) else 1
+    final_problems = problems_per_sampler_call(config, evaluation.final_k or 1)
+    final_problems = min(final_problems, evaluation.final_problems or final_problems)
+    final_responses = (evaluation.final_k or 0) + count_greedy_responses(evaluation)  # they share their batches
 
     def tokens_in_flight(problems: int, n: int, response_tokens: int) -> int:
         length = prompt_tokens + response_tokens
@@ -115,6 +119,7 @@ def peak_tokens_in_flight(config: TrialConfig, prompt_tokens: int) -> int:
     return max(
         tokens_in_flight(rollout.prompts_per_step, rollout.n, rollout.max_response_length),
         tokens_in_flight(evaluation.problems, evaluation.k, longest_response_limit(config)),
+        tokens_in_flight(final_problems * final_responses, 1, longest_response_limit(config)),
     )
 
 

@@ -125,10 +125,11 @@ def test_a_large_set_loses_exactly_the_prompts_that_tokenizing_all_would_find() 
         (["rollout=vllm", "rollout.max_tokens_in_flight=100"], 100),
         (["rollout=vllm", "rollout.max_tokens_in_flight=10"], 80),
         (["evaluation.problems=100", "evaluation.k=8"], 100 * 8 * 80),
+        (["evaluation.final_k=4", "evaluation.final_problems=10"], 10 * (4 + 1) * 80),  # with the greedy responses
         (["engine=deepspeed", "engine.ranks=3"], 8 * 4 * 80),  # rank 0 samples alone
         (["engine=deepspeed", "engine.ranks=3", "rollout=vllm"], 3 * 4 * 80),  # the first of 3 shares of 8
     ],
 )
 def test_a_sampler_holds_no_more_than_a_step_or_an_evaluation_has(overrides: list[str], tokens: int) -> None:
     small = ["rollout.prompts_per_step=8", "rollout.max_response_length=64", "evaluation.problems=4", "evaluation.k=2"]
-    assert peak_tokens_in_flight(compose([*small, *overrides]), prompt_tokens=16) == tokens
+    assert peak_tokens_in_flight(compose([*small, "evaluation.final_k=null", *overrides]), prompt_tokens=16) == tokens

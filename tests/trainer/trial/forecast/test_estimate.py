@@ -325,6 +325,7 @@ def test_small_step_does_not_reach_the_token_limits() -> None:
             "rollout.max_response_length=64",
             "trainer.updates_per_step=2",
             "evaluation.problems=2",
+            "evaluation.final_k=null",
             "engine.logit_chunk_tokens=1000",
             "rollout=transformers",
         ]
