@@ -44,7 +44,7 @@ class Declarations:
     @property
     def chosen_baseline(self) -> str:
         """The baseline that the user has named in a study file; "" if it was only found by its name."""
-        return self.baseline if self.study_files else ""
+        return self.baseline if any(content.get("baseline") for content in self.study_files) else ""
 
 
 def parse_declarations(stored: ImportMetadata) -> Declarations:

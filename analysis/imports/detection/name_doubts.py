@@ -129,9 +129,9 @@ def _find_crossed_words(pieces: Sequence[FoundPiece]) -> ImportDoubt | None:
     variants = dict.fromkeys(piece.variant for piece in pieces)
     by_rest = group_into_lists((_TRAINING_SETTING.sub("", name), name) for name in variants)
     by_words = group_into_lists(
-        (tuple(sorted(words)), by_name)
+        (tuple(sorted(own)), by_name)
         for by_name in _group_by_form(by_rest).values()
-        if len(words := set(by_name.values()) - {""}) > 1 and not all(map(is_method_name, words))
+        if len(own := set(by_name.values()) - {""}) > 1 and not all(map(is_method_name, own))
     )
     crossed = [(words, forms) for words, forms in by_words.items() if len(forms) > 1]
     if not crossed:

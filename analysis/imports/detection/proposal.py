@@ -69,7 +69,7 @@ def propose_study_file(
         for family in families
         for members in _group_into_sources(family)
     ]
-    content = described[0] if len(described) == 1 else {"sources": described}
+    content: StudyFileDict = described[0] if len(described) == 1 else {"sources": described}
     content["metrics"] = AUTO
     return content | ({} if options.until is None else {"until": str(options.until)})
 
@@ -279,7 +279,7 @@ class _SourceWriter:
         cells = [
             {name: entry.columns[name] for name in entry.piece.cells if name in entry.columns} for entry in entries
         ]
-        choices = (
+        choices: tuple[list[StudyFileDict], ...] = (
             [{"file": entry.file} for entry in entries],
             [{"where": own} for own in cells],
             [

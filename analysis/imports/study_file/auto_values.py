@@ -1,6 +1,6 @@
 """Reads the values of a source with ``metrics: auto``: all columns of numbers, and all that a tracker has logged."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -74,8 +74,8 @@ def read_auto_pieces(
 def _open_sheet(sheet: Sheet, table: FileTable, source: StudyFileSource, opener: FileOpener) -> _OpenedSheet:
     step = source.roles.get("step", "step")
     if sheet.run is not None:
-        steps = np.unique(np.concatenate([steps for steps, _ in sheet.run.metrics.values()] or [[0]]))
-        return _OpenedSheet(sheet, _with_columns(table, {step or "step": steps}, range(1, len(steps) + 1)))
+        steps = np.unique(np.concatenate([steps for steps, _ in sheet.run.metrics.values()] or [np.zeros(1, np.int64)]))
+        return _OpenedSheet(sheet, _with_columns(table, {step or "step": steps}, pd.RangeIndex(1, len(steps) + 1)))
     frame = opener.get_frame(sheet, source.columns)
     if (melted := melt_columns(frame.table, sheet.file, source)) is not frame.table:
         frame = frame.with_table(melted)
@@ -102,7 +102,7 @@ def _open_sheet(sheet: Sheet, table: FileTable, source: StudyFileSource, opener:
     return _OpenedSheet(sheet, _with_columns(table, cells, frame.table.index), values)
 
 
-def _with_columns(table: FileTable, cells: Mapping[str, np.ndarray], index: Sequence[int] | pd.Index) -> FileTable:
+def _with_columns(table: FileTable, cells: Mapping[str, np.ndarray], index: pd.Index) -> FileTable:
     """The table with these columns, which replace the settings of the same names."""
     settings = {name: text for name, text in table.settings.items() if name not in cells or name in table.fixed}
     series = {name: pd.Series(column, dtype=column.dtype) for name, column in cells.items()}
@@ -116,7 +116,7 @@ def _read_cells(frame: SourceFrame, name: str, is_step: bool) -> np.ndarray:
         return steps
     codes, texts = frame.get_text_column(name)
     if steps is None:
-        return np.array([*texts, None], object)[codes]
+        return np.asarray(np.array([*texts, None], object)[codes])
     return np.where(np.isnan(steps) & (codes >= 0), FINAL, steps.astype(object))
 
 

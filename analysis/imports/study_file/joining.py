@@ -12,7 +12,7 @@ from minrl.analysis.imports.groups import group_into_lists, group_into_sets
 from minrl.analysis.imports.labels import normalize_axis_values, to_unreserved_axis_name
 from minrl.analysis.imports.numbers import parse_seed
 from minrl.analysis.imports.pieces import PLACEHOLDER_STEP, RunPiece
-from minrl.analysis.imports.scores import metrics_conflict
+from minrl.analysis.imports.scores import ScoresByStep, metrics_conflict
 from minrl.analysis.imports.study_file.reader import RunKey
 from minrl.analysis.measures.name_words import (
     TRAINING_WORDS,
@@ -63,7 +63,7 @@ def join_run_pieces(pieces: Sequence[RunPiece], name_metric: Callable[[RunPiece,
             if piece.problems:
                 joined.problems[key] = piece.problems
             if (scores := piece.scores.get(metric)) and piece.split.lower() not in TRAINING_WORDS:
-                by_step = scores if piece.has_steps else {None: scores[PLACEHOLDER_STEP]}
+                by_step: ScoresByStep = scores if piece.has_steps else {None: scores[PLACEHOLDER_STEP]}
                 joined.scores[key] = {**joined.scores.get(key, {}), **by_step}
             if piece.has_steps:
                 joined.run.metrics[key] = _merge_series(joined.run.metrics.get(key), series)

@@ -71,7 +71,7 @@ class StatedValues:
         if self._until is not None:
             is_early = placed.steps <= self._until
             self._counts.exclude("until", int((~is_early).sum()))
-            self._truncated_runs |= {placed.run_keys[run] for run in np.unique(placed.runs[~is_early])}
+            self._truncated_runs |= {placed.run_keys[run] for run in np.unique(placed.runs[~is_early]).tolist()}
             placed = placed.select_rows(is_early)
         source, rows, roles = placed.source, placed.rows, placed.roles
         keys = {
@@ -99,7 +99,7 @@ class StatedValues:
         is_last = placed.steps == pd.Series(placed.steps).groupby(runs).transform("max").to_numpy()
         constants = rows.select_rows(is_last).find_group_constants(columns, runs[is_last], len(placed.run_keys))
         for key, row, cells in zip(placed.run_keys, np.unique(runs, return_index=True)[1], constants, strict=True):
-            run = self._without_values.get(key) or LoggedRun("", format_relative_path(rows.get_file(row)), {}, {})
+            run = self._without_values.get(key) or LoggedRun("", format_relative_path(rows.get_file(int(row))), {}, {})
             self._without_values[key] = replace(run, settings=_select_run_settings(cells) | run.settings)
 
     def _expand_metrics(self, source: StudyFileSource, rows: StudyFileRows) -> list[StudyFileMetric]:

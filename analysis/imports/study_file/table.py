@@ -148,7 +148,7 @@ class StudyFileRows:
         assigned: list[dict[str, str | None]] = []
         for row in first_rows:
             forms = [[(name, columns[name].get_text(row)) for name in form] for form in by_form]
-            files = (None, *self._tables[self.table_of[row]].names)
+            files = (None, *self._tables[int(self.table_of[row])].names)
             matching = sorted(index for file in files for form in forms for index in by_key.get((file, *form), ()))
             assigned.append({name: text for index in matching for name, text in rules[index].cells.items()})
         rows = self
