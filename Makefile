@@ -36,6 +36,7 @@ PYTEST = OMP_NUM_THREADS=1 $(BIN)/python -m pytest
 # A file of tests at a time, in the order that tests/conftest.py gives. On two cores: the long tests wait for other programs
 # nearly half of the time, so a third process uses what the cores have left.
 BY_FILE := --dist loadfile --no-loadscope-reorder
+BY_CHANGE = -p tools.thorough_tests -r fE $(if $(SINCE),--since $(SINCE)) $(if $(UNTIL_TIME),--until-time $(UNTIL_TIME))
 # Creates the environment $(1) if it is missing, checks it, and adds uv. A Python before 3.7 cannot read the script.
 define CREATE_ENVIRONMENT
 @"$(PYTHON)" -c 'import runpy, sys; \
@@ -134,6 +135,17 @@ test-fast: $(DEVELOP) ## All tests that start no Ray, browser or server
 
 test-long: $(DEVELOP) ## The tests that take long, those with DeepSpeed (g++), and tests/upstream
 	$(PYTEST) -n 3 $(BY_FILE) --durations 10 -m "($(SLOW)) and not (vllm or $(ELSEWHERE))$(CHOSEN)$(REMAINING)"
+
+# Those with vLLM need GPU_VENV, which `make test-vllm` creates.
+test-thorough: $(DEVELOP) ## The thorough tests of your change (SINCE=COMMIT), then others (until UNTIL_TIME, as from date +%s)
+	@$(MAKE) --no-print-directory --jobs 2 --keep-going --output-sync thorough-on-cpu thorough-with-vllm
+
+.PHONY: test-thorough thorough-on-cpu thorough-with-vllm
+thorough-on-cpu:
+	$(PYTEST) -n 2 $(BY_FILE) $(BY_CHANGE) -m "thorough and not (vllm or $(ELSEWHERE))"
+
+thorough-with-vllm:
+	CUDA_VISIBLE_DEVICES= OMP_NUM_THREADS=1 $(GPU_VENV)/bin/python -m pytest $(BY_CHANGE) -m "thorough and vllm and not ($(ELSEWHERE))"
 
 test-vllm: BIN := $(GPU_VENV)/bin
 test-vllm: CHECK_MACHINE := no
