@@ -58,7 +58,7 @@ def test_a_deterministic_trial_cannot_use_vllm_on_gpus_where_it_replaces_matrix_
 
 def test_vllm_does_not_sleep_in_an_evaluation() -> None:
     config = compose(["rollout=vllm", "rollout.sleep=true", "resources.gpus=1"])
-    assert not sampling._size_config_for_evaluation(config, problems=10).rollout.sleep
+    assert not sampling.merge_sampler_configs([config]).rollout.sleep
 
 
 @pytest.mark.parametrize(
