@@ -84,7 +84,7 @@ class MathTask:
         chat: bool | None = True,
         take: str = ExtractionRule.last_box,
         expects: str | None = None,
-        tolerance: str = "",
+        tolerance: str | float | None = "",
         time_limit_s: float = 3.0,
         processes: int = 2,
         checker: str = CheckerKind.minrl,
@@ -108,7 +108,7 @@ class MathTask:
         - `system`: the system message. It replaces those of the data, with a warning.
         - `take`: a `trainer.rewards.answers.ExtractionRule`
         - `expects`: a `trainer.rewards.answers.Expects`; None for what each dataset records
-        - `tolerance`: for problems without their own ("0.1", "2%")
+        - `tolerance`: for problems without their own (0.1, "2%")
         - `time_limit_s`: processor time for each check, in one of `processes` processes
         - `checker`: a `trainer.rewards.answers.CheckerKind`
         - `question`, `answer`, `choices`, `answer_format`: the `ColumnSettings` of data files
@@ -139,6 +139,7 @@ class MathTask:
             require_math_verify()
         self._take = _parse_enum_setting("take", take, ExtractionRule)
         self._lettered: set[str] = set()  # the ids of problems with choices
+        tolerance = str(tolerance or "")
         if tolerance and not is_tolerance(tolerance):
             raise ConfigError(f"tolerance={tolerance!r} is none: write 0.1 for a distance, 2% for a share, '' for none")
         self._tolerance, self._processes = tolerance, processes

@@ -136,6 +136,7 @@ def test_the_answer_type_comes_from_the_dataset_or_the_task(paths: dict[str, str
     cases: list[tuple[dict[str, Any], list[str]]] = [
         ({}, ["correct", "wrong", "correct", "unparsable"]),
         ({"expects": "expression"}, ["correct", "correct", "correct", "unparsable"]),
+        ({"take": "last_number", "tolerance": 2.5}, ["correct", "wrong", "correct", "correct"]),
         ({"take": "last_number"}, ["wrong", "wrong", "correct", "correct"]),
     ]
     for params, expected in cases:
@@ -172,6 +173,7 @@ def test_a_held_out_question_in_the_training_set_is_rejected(paths: dict[str, st
         ({"take": "first"}, "take='first' is unknown: write last_box or last_number"),
         ({"expects": "words"}, "expects='words' is unknown: write number or expression"),
         ({"tolerance": "much"}, "tolerance='much' is none: write 0.1 for a distance, 2% for a share"),
+        ({"tolerance": -1}, "tolerance='-1' is none"),
         ({"sytem": "x"}, "did you mean 'system'?"),
     ],
 )
