@@ -40,7 +40,7 @@ from minrl.analysis.runs.setups import list_run_setups
 from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.runs.tuning import list_tuned_settings, reject_tuning_runs
 from minrl.analysis.runs.untrained import add_untrained_variant
-from minrl.analysis.statistics.means import ALPHA, InferenceScope, as_float
+from minrl.analysis.statistics.means import InferenceScope, as_float
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 
@@ -227,7 +227,6 @@ def _decide_verdict(verdict: ClaimVerdict, family: int) -> ClaimVerdict:
         verdict,
         status=status,
         p=as_float(decision.p[0]),
-        p_opposite=_compute_opposite_p_value(findings, level),
         family=family,
         level=level,
         doubt=_find_deciding_doubt(findings, status, family),
@@ -259,12 +258,3 @@ def _find_deciding_doubt(findings: Sequence[ClaimFinding], status: ClaimStatus, 
     if decide_claims([[(test, estimate.unchecked) for test, estimate in estimates]], family).status(0) is status:
         return None
     return next((doubt for doubt in (Doubt.failed_runs, Doubt.reversal) if doubt in doubts), doubts[0])
-
-
-def _compute_opposite_p_value(findings: Sequence[ClaimFinding], level: float) -> float:
-    """The p-value of the claim's opposite, scaled so that 5% corresponds to the corrected `level`.
-
-    One failed test is enough, so it is Bonferroni-corrected for the number of tests.
-    """
-    fails = [as_float(finding.measured.evidence.fails) for finding in findings if finding.measured]
-    return min(1.0, len(fails) * min(fails) * ALPHA / level)

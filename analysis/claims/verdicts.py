@@ -155,7 +155,7 @@ class _Result:
     """A claim, its tests and the decision.
 
     p: of the best supported statement, corrected for all `family` claims of the question (`analysis.claims.decision`);
-    NaN if the claim was not tested. p_opposite: of the claim's opposite.
+    NaN if the claim was not tested.
     level: the level at which each statement about the claim is tested.
     confirms: the ids of all claims that the runs confirm (`analysis.claims.confirmations`); empty in an ordinary study.
     doubt: why the claim does not have the verdict that the intervals alone would give.
@@ -167,7 +167,6 @@ class _Result:
     findings: tuple[ClaimFinding, ...]
     beside: tuple[ClaimFinding, ...]
     p: float = math.nan
-    p_opposite: float = math.nan
     family: int = 1
     level: float = math.nan
     confirms: tuple[int, ...] = ()

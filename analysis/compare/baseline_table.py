@@ -1,7 +1,7 @@
 """Compares every variant with one baseline late in training: one row per variant, one column per endpoint."""
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from math import nan
@@ -250,9 +250,7 @@ def merge_difference_notes(differences: Sequence[PairedDifference]) -> list[Comp
     return run_usage.merge_endpoint_notes(notes_by_endpoint)
 
 
-def describe_hidden_metrics(
-    comparisons: Comparisons, endpoints: Sequence[str], hint: str = "choose with --metric"
-) -> str | None:
+def describe_hidden_metrics(comparisons: Comparisons, endpoints: Sequence[str]) -> str | None:
     """One line with the metrics that these endpoints do not measure, by the names that they were logged under."""
     runs = comparisons.runs
     logged_as = {minrl_name: name for name, minrl_name in comparisons.runs.declared.names.items()}
@@ -263,7 +261,7 @@ def describe_hidden_metrics(
     if len(hidden) > _MAX_LISTED:
         sections = Counter(key.partition("/")[0] for key in hidden if "/" in key)
         hidden = [f"{part}/*" if sections[part := key.partition("/")[0]] > 1 else key for key in hidden]
-    return f"Not shown ({hint}): {', '.join(sorted(set(hidden)))}." if hidden else None
+    return f"Not shown (choose with --metric): {', '.join(sorted(set(hidden)))}." if hidden else None
 
 
 def list_all_variants(sources: Sequence[Runs], against: str) -> list[str]:
@@ -311,26 +309,17 @@ def _build_frame_row(ranked: AdjustedDifference) -> dict[str, object]:
     }
 
 
-def summarize_row_issues(
-    columns: Sequence[EndpointColumn], stated: Mapping[str, Collection[str]] | None = None
-) -> dict[str, str]:
+def summarize_row_issues(columns: Sequence[EndpointColumn]) -> dict[str, str]:
     """The mark of each variant's row, such as ``2 diverged``. Variants whose runs are all complete have none.
 
     A mark that applies to only some of the columns follows their headings.
-    stated: by variant, the statuses that its row already shows.
     """
-    stated = stated or {}
     against = columns[0].ranked[0].difference.against
     by_variant: dict[str, dict[str, list[str]]] = {}
     for column in columns:
         differences = [result.difference for result in column.ranked]
-        in_column = {
-            difference.of: _summarize_cell_issues(difference, column, stated.get(difference.of, ()))
-            for difference in differences
-        }
-        in_column[against] = run_usage.summarize_run_issues(
-            differences[0].accounts, against, False, stated.get(against, ())
-        )
+        in_column = {difference.of: _summarize_cell_issues(difference, column) for difference in differences}
+        in_column[against] = run_usage.summarize_run_issues(differences[0].accounts, against, partners=False)
         for variant, mark in in_column.items():
             by_variant.setdefault(variant, {}).setdefault(mark, []).append(column.words)
     texts = {}
@@ -341,7 +330,7 @@ def summarize_row_issues(
     return {variant: mark for variant, mark in texts.items() if mark}
 
 
-def _summarize_cell_issues(difference: PairedDifference, column: EndpointColumn, stated: Collection[str]) -> str:
+def _summarize_cell_issues(difference: PairedDifference, column: EndpointColumn) -> str:
     words = describe_endpoint(difference)
     other_endpoint = f"by {words}" if difference.n and words != column.words else ""
-    return ", ".join(filter(None, (difference.mark_without(stated), other_endpoint)))
+    return ", ".join(filter(None, (difference.mark, other_endpoint)))

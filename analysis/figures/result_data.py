@@ -95,12 +95,11 @@ class VariantRow:
 
 @dataclass(frozen=True)
 class ResultPanel:
-    """One endpoint or benchmark. is_headline: whether the finding is about it. numbers: writes its values."""
+    """One endpoint or benchmark. numbers: writes its values."""
 
     endpoint: str
     title: str
     numbers: NumberFormat
-    is_headline: bool
     rows: tuple[VariantRow, ...]
 
     def convert_to_percent(self) -> ResultPanel:
@@ -137,7 +136,6 @@ def build_result_figure_data(comparisons: Comparisons, against: str) -> ResultFi
     names = get_variant_display_names(comparisons.variants)
     is_compared = len(names) > 1 and not has_tuning_runs(runs)
     by_endpoint = _rank_variants_by_endpoint(comparisons, against, is_compared)
-    main = set(map(comparisons.endpoints.resolve, choose_headline_endpoints(runs)))
     panels = []
     for endpoint, ranked in by_endpoint.items():
         measured = comparisons.endpoints.define(endpoint)
@@ -148,7 +146,7 @@ def build_result_figure_data(comparisons: Comparisons, against: str) -> ResultFi
         )
         title = measured.words if endpoint in (*END_SCORE_ALIASES, *FINAL_EVAL_ENDPOINTS) else measured.label
         numbers = choose_endpoint_format(comparisons, endpoint)
-        panels.append(ResultPanel(endpoint, title, numbers, endpoint in main, tuple(rows)))
+        panels.append(ResultPanel(endpoint, title, numbers, tuple(rows)))
     if panels:
         order = {row.label: (find_requested_position(row.label), index) for index, row in enumerate(panels[0].rows)}
         panels = [replace(panel, rows=tuple(sorted(panel.rows, key=lambda row: order[row.label]))) for panel in panels]

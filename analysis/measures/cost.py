@@ -37,13 +37,13 @@ class SeedCost:
     problems: float = 0.0
 
 
-def estimate_seed_cost(source: Runs, variants: Collection[str] | None = None, among: Collection[str] = ()) -> SeedCost:
+def estimate_seed_cost(source: Runs, variants: Collection[str] | None = None) -> SeedCost:
     """The cost of one more seed if as many trials run at a time as in the sweep, without the sweep's pauses.
 
-    variants: counts only their trials; by default all. among: only these run_ids, if it has any of them.
+    variants: counts only their trials; by default all.
     """
-    runs = _select_runs(source, variants, among)
-    training = estimate_training_seconds(source, variants, among)
+    runs = _select_runs(source, variants, among=())
+    training = estimate_training_seconds(source, variants)
     durations, busy_seconds = source.cached(_compute_training_times, lambda: _compute_training_times(source))
     sequential_seconds = float(durations.sum())
     if not sequential_seconds:
@@ -58,7 +58,7 @@ def estimate_seed_cost(source: Runs, variants: Collection[str] | None = None, am
 def estimate_training_seconds(
     source: Runs, variants: Collection[str] | None = None, among: Collection[str] = ()
 ) -> float:
-    """`SeedCost.training` alone, which is much faster to compute."""
+    """`SeedCost.training` alone, which is much faster to compute. among: only these run_ids, if it has any of them."""
     runs = _select_runs(source, variants, among)
     durations, busy_seconds = source.cached(_compute_training_times, lambda: _compute_training_times(source))
     sequential_seconds = float(durations.sum())

@@ -238,11 +238,6 @@ class Endpoint:
         return self.when == LATE and not self.key.startswith(keys.AFTER_TRAINING)
 
     @property
-    def heading(self) -> str:
-        """The description with its unit, which is left out for a share."""
-        return self.words if self.is_share or not self.unit else f"{self.words}, {self.unit}"
-
-    @property
     def is_share(self) -> bool:
         """Whether it is an accuracy."""
         return self.unit == SHARE

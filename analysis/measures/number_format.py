@@ -34,6 +34,6 @@ def format_metric_value(value: float, scale: float, digits: int = 4, sign: str =
     return f"{value:{sign}.{decimals}f}"
 
 
-def format_share_in_points(share: float, digits: int = 3, sign: str = "") -> str:
-    """``39.8`` for 0.398; a dash for NaN. digits: the decimals of the share that it keeps."""
-    return "-" if isnan(share) else f"{100 * share:{sign}.{digits - 2}f}"
+def format_share_in_points(share: float) -> str:
+    """``39.8`` for 0.398; a dash for NaN."""
+    return "-" if isnan(share) else f"{100 * share:.1f}"

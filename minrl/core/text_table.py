@@ -1,4 +1,4 @@
-"""A table as plain data, and its forms for the terminal, Markdown and CSV.
+"""A table as plain data, and its forms for the terminal and Markdown. Data frames become CSV.
 
 Callers never escape a cell. Each form does that itself, so that text from users stays text.
 """
@@ -87,10 +87,6 @@ class TextTable:
         )
         title = [escape_markdown(self.title), ""] if self.title else []
         return "\n".join([*title, f"| {head} |", f"|{rule}|", *(f"| {row} |" for row in rows)])
-
-    def csv(self) -> str:
-        """CSV that is safe to open in any spreadsheet. It has neither title nor styles."""
-        return _format_csv(map(_to_csv_cell, line) for line in self._padded_rows())
 
     def _padded_rows(self) -> list[Sequence[Cell]]:
         """The head and the rows, all of one length."""

@@ -171,11 +171,6 @@ class TrialRow:
         return self.read_result(run_score.choose_measure(self.metrics))
 
     @property
-    def accuracy(self) -> float | None:
-        """`read_newest_result` for the accuracy."""
-        return self.read_newest_result(run_score.ACCURACY)
-
-    @property
     def name(self) -> str:
         return f"{self.label}, seed {self.seed}"
 

@@ -70,7 +70,7 @@ class PlanComparison:
     """Compares planned trials with the sweep's last submission. `folder` has the sweep file."""
 
     def __init__(self, sweep_dir: Path, folder: Path, has_to_run: Callable[[TrialRow], bool]) -> None:
-        self._sweep_dir, self._folder = sweep_dir, folder
+        self._folder = folder
         self._has_to_run = has_to_run
         entries = (read_plan(sweep_dir) or EMPTY_PLAN)["trials"]
         record = read_search_record(sweep_dir)

@@ -91,7 +91,6 @@ class DeepSpeedShard:
         self._deepspeed_clips = deepspeed_clips_gradients(config.engine, bf16)
         self.policy = policy.eval()  # evaluation mode, for the same reasons as in the torch engine
         self.reference = None if reference is None else reference.to(device).eval().requires_grad_(False)
-        self._device = device
         self._min_chunks = count_logit_chunks(config.engine) if runs_on_gpu(config) else 1
         self._pass_config = replace(config.engine, dtype=Dtype.float32)  # no autocast: the weights themselves are bf16
         self._passes = MicroBatchRunner(

@@ -50,7 +50,7 @@ def compute_entropy_and_kl(scores: Scores, rows: Sequence[int] | None = None) ->
 
 
 def compute_rollout_metrics(
-    groups: Sequence[Group], advantages: Sequence[GroupAdvantages], scores: Scores, max_response_length: int
+    groups: Sequence[Group], advantages: Sequence[GroupAdvantages], scores: Scores
 ) -> Mapping[str, float]:
     """The metrics of one step's samples. In means, all problems weigh the same, whatever the sizes of their groups."""
     metrics = _pooled_response_metrics(groups, advantages, scores)

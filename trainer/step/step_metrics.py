@@ -114,11 +114,8 @@ class StepTracker:
 
     def _compute_sample_metrics(self, measured: MeasuredSamples) -> dict[str, float]:
         config, groups = self._config, measured.groups
-        limit = config.rollout.max_response_length
         if config.rollout.score_problems is None:
-            return dict(
-                compute_rollout_metrics(groups, self._collect_trained_advantages(measured), measured.scores, limit)
-            )
+            return dict(compute_rollout_metrics(groups, self._collect_trained_advantages(measured), measured.scores))
         by_group = [group.rollouts for group in groups]
         rollouts = [rollout for group in by_group for rollout in group]
         sample = select_metric_sample(by_group, config, self.collector.number)
@@ -129,7 +126,7 @@ class StepTracker:
         unscored = [torch.empty(0)] * len(rollouts)
         return {
             **estimate_entropy_and_kl(by_group, sample, scores),
-            **compute_rollout_metrics(groups, advantages, Scores(unscored, unscored, unscored), limit),
+            **compute_rollout_metrics(groups, advantages, Scores(unscored, unscored, unscored)),
         }
 
     def _collect_trained_advantages(self, measured: MeasuredSamples) -> list[GroupAdvantages]:

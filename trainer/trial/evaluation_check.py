@@ -20,10 +20,9 @@ _TEMPLATE_PARAMS = ("question", "question_file", "columns")
 
 @dataclass(frozen=True)
 class EvaluationSummary:
-    """What a plan needs of an evaluation's data. `longest_prompt` is in tokens, and None without a tokenizer."""
+    """What a plan needs of an evaluation's data."""
 
     problems: Sequence[Problem]
-    longest_prompt: int | None
     notes: Sequence[str]
 
     def list_counted(self, left_out: Collection[str]) -> list[Problem]:
@@ -39,8 +38,7 @@ def check_evaluation(config: TrialConfig) -> EvaluationSummary:
     check_task(replace(config, algorithm=AlgorithmConfig()))  # what the algorithm needs of rewards does not matter
     with open_task(config.task) as task, wrap_custom_code_errors():
         data = check_data(config, task, trains=False)
-    longest = None if data.prompts is None else data.prompts.longest
-    summary = _summaries[data_cache_key(config)] = EvaluationSummary(data.evaluated, longest, data.notes)
+    summary = _summaries[data_cache_key(config)] = EvaluationSummary(data.evaluated, data.notes)
     return summary
 
 

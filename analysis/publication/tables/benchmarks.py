@@ -109,12 +109,10 @@ def format_score_table(
     ranked: BenchmarkDifferences,
     names: Mapping[str, str] | None = None,
     intervals: bool = True,
-    with_difference: bool = True,
 ) -> FormattedScoreTable:
     """Rows of `compute_final_scores` with one column for each set, and with stars and the mean's difference.
 
     names: by point; by default the column method. intervals: whether levels get half of their interval.
-    with_difference: adds the column with the mean's difference.
     """
     scale = compute_display_scale(table["mean"])
     in_percent = scale <= 1 and are_all_sets_accuracies(runs)
@@ -137,7 +135,7 @@ def format_score_table(
                 entry = ranked.get((str(grid_cell), name))
                 text += " *" if entry and entry.is_clear else "  "
             row.append(text)
-        if mean_column is not None and with_difference:
+        if mean_column is not None:
             mean_difference = ranked.get((str(grid_cell), mean_column))
             row.append(describe_difference(mean_difference.difference).text if mean_difference else "")
         if has_runs:
@@ -145,12 +143,12 @@ def format_score_table(
         rows.append(row)
     with_k = runs.has_standard_metrics or len({k for name, k in sets.items() if name != mean_column} - {0}) > 1
     head = [_format_column_heading(name, k if with_k and name != mean_column else 0, runs) for name, k in sets.items()]
-    if mean_column is not None and with_difference:
+    if mean_column is not None:
         numbers = choose_number_format([next(iter(ranked.values())).difference])
         head.append(numbers.add_unit(f"{mean_column} minus {against}"))
     if has_runs:
         head.append("runs")
-    note = _build_table_note(table, runs, against if has_stars else "", intervals, with_difference)
+    note = _build_table_note(table, runs, against if has_stars else "", intervals)
     if in_percent:
         note = f"In percent. {note}".rstrip()
     return FormattedScoreTable(["method", *head], rows, note)
@@ -163,7 +161,7 @@ def _format_column_heading(name: str, k: int, runs: Runs) -> str:
     )
 
 
-def _build_table_note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool, with_difference: bool) -> str:
+def _build_table_note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool) -> str:
     """Explains the table's numbers. `against` is the baseline if the table has stars, otherwise ""."""
     notes = []
     if table["runs"].max() > 1:
@@ -173,7 +171,6 @@ def _build_table_note(table: pd.DataFrame, runs: Runs, against: str, intervals: 
             notes.append("Means over runs.")
     if against:
         notes.append(f"*: differs from {against} after correction for the whole table (Holm, 5%).")
-    if against and with_difference:
         notes.append(f"The difference has {PLUS_MINUS} half of its 95% interval.")
     has_base_row = (table["point"] == "").any()
     if has_base_row:

@@ -31,10 +31,10 @@ def add_model_and_task_columns(table: pd.DataFrame, runs: Runs) -> pd.DataFrame:
     return table.assign(**during).assign(heldout_problems=problems)
 
 
-def render_final_scores_markdown(runs: Runs, paper: bool = True, against: str | None = None) -> str:
+def render_final_scores_markdown(runs: Runs, against: str | None = None) -> str:
     """`compute_final_scores` as GitHub-flavoured Markdown, with mean ± half of the interval.
 
-    paper: the paper's table 1 follows, for minrl's trainer. against: the baseline for the stars of benchmarks.
+    The paper's table 1 follows, for minrl's trainer. against: the baseline for the stars of benchmarks.
     """
     table = compute_final_scores(runs)
     if table.empty:
@@ -56,7 +56,7 @@ def render_final_scores_markdown(runs: Runs, paper: bool = True, against: str | 
         generalizes = has_base_model_per_seed(runs) or len(base_seeds) >= MIN_BASES_FOR_RECIPE
         scope = "any base model trained the same way" if generalizes else "these base models"
         lines.append(f"The runs start from {len(base_seeds)} base models. The intervals apply to {scope}.")
-    has_paper_table = paper and measure.is_share and runs.has_standard_metrics
+    has_paper_table = measure.is_share and runs.has_standard_metrics
     return "\n".join(lines) + "\n" + (f"\n{_render_paper_table_1()}" if has_paper_table else "")
 
 

@@ -30,10 +30,6 @@ class JackknifeEstimate:
     value: float
     half_width: float
 
-    @property
-    def is_clear(self) -> bool:
-        return abs(self.value) > self.half_width
-
 
 def jackknife(statistic: Callable[..., float], *matrices: Array) -> JackknifeEstimate:
     """Estimates a statistic of `matrices`, each [batches, batches], with a leave-one-batch-out interval."""

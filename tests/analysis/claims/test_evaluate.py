@@ -113,24 +113,6 @@ def test_the_statistics_of_a_verdict_match_scipy(planted: Planted) -> None:
         assert finding.interval == pytest.approx((interval.low, interval.high))
 
 
-@pytest.mark.parametrize("gain", [0.002, -0.2])
-def test_the_opposite_of_a_claim_has_a_p_of_two_sides(gain: float, planted: Planted) -> None:
-    """Reinforce ends below RAFT++, the claim says."""
-    verdict = judged(planted({"raftpp": {}, "reinforce": {SCORE: gain}}), only=4)[4]
-    [finding] = verdict.findings
-    above = scipy.stats.ttest_1samp(finding.pairs.values, 0, alternative="greater").pvalue
-    assert verdict.p_opposite == pytest.approx(min(1.0, 2 * above))
-
-
-def test_one_test_that_fails_is_enough_for_the_opposite_and_each_counts(planted: Planted) -> None:
-    """Clip-higher keeps more entropy and earns more, the claim says: here it earns more alone."""
-    world = {"raftpp": {}, "raftpp_clip_higher": {ENTROPY: -0.003, ACCURACY: 0.05}}
-    verdict = judged(planted(world), only=9)[9]
-    below = scipy.stats.ttest_1samp(verdict.findings[0].pairs.values, 0, alternative="less").pvalue
-    assert below < 0.2
-    assert verdict.p_opposite == pytest.approx(2 * 2 * below)
-
-
 def test_the_correction_counts_all_claims_of_a_question_whether_tested_or_not(planted: Planted) -> None:
     """One claim of the nine is tested: its p is nine times that of a two-sided test."""
     verdict = judged(planted({"raftpp": {}, "reinforce": {SCORE: -0.02}}))[4]

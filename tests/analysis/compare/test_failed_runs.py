@@ -79,7 +79,7 @@ def test_a_variant_whose_runs_all_diverged_comes_last_and_has_no_star(planted: P
     assert "*" not in rows[-1][1]
     assert "failed runs" in describe_baseline_differences(runs, "old")
     assert "new: 10 diverged" in build_caption(runs)
-    assert "10 (10 diverged)" in render_final_scores_markdown(runs, paper=False)
+    assert "10 (10 diverged)" in render_final_scores_markdown(runs)
 
 
 def test_p_is_that_of_a_t_test_with_0_for_the_diverged_run(planted: Planted) -> None:

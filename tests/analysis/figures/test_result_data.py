@@ -59,7 +59,6 @@ def test_benchmarks_follow_their_mean_and_single_runs_have_no_test() -> None:
         {"grpo": {"a": 30.0, "b": 50.0}, "ours": {"a": 28.0, "b": 60.0}}, benchmarks={"AIME": "a", "MATH": "b"}
     )
     mean, first, second = result(runs).panels
-    assert mean.is_headline
     assert [[(row.label, row.mean) for row in panel.rows] for panel in (mean, first, second)] == [
         [("ours", 44.0), ("grpo", 40.0)],
         [("ours", 28.0), ("grpo", 30.0)],

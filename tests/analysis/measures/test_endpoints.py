@@ -284,11 +284,6 @@ def test_a_curve_that_levels_off_has_a_ceiling_and_a_middle() -> None:
     assert histories.measure(ENDPOINTS["accuracy_middle"]).tolist() == pytest.approx([6.0, NAN], rel=1e-3, nan_ok=True)
 
 
-def test_a_share_needs_no_unit_in_its_heading() -> None:
-    assert ENDPOINTS["score"].heading == "late held-out accuracy"
-    assert ENDPOINTS["kl_late"].heading == "late KL to the base, nats"
-
-
 def test_an_endpoint_is_found_by_its_name() -> None:
     assert get_endpoint("kl_early") is ENDPOINTS["kl_early"]
 

@@ -33,7 +33,7 @@ def test_the_summed_kl_penalty_is_subtracted_before_the_baseline(make_group: Mak
     assert credit.rewards == (1.0, 0.0), "as the algorithm defines it"
     lengths = zip(group.rollouts, POLICY, strict=True)
     group = replace(group, rollouts=tuple(replace(r, response_ids=(1,) * len(line)) for r, line in lengths))
-    metrics = compute_rollout_metrics([group], [credit], SCORES, 4)
+    metrics = compute_rollout_metrics([group], [credit], SCORES)
     assert (metrics[keys.REWARD_MEAN], metrics[keys.REWARD_KL_PENALTY]) == (0.5, pytest.approx((0.25 - 0.2) / 2))
 
 

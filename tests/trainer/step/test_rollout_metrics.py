@@ -57,7 +57,7 @@ def scores(values: list[float] | None = None) -> Scores:
 
 def test_every_metric_by_hand() -> None:
     entropy = (1 * 2 + 2 * 3 + 3 * 4 + 4 + 5 + 6 * 2 + 7 * 2) / 16
-    assert compute_rollout_metrics(GROUPS, CREDITS, scores(), 4) == pytest.approx(
+    assert compute_rollout_metrics(GROUPS, CREDITS, scores()) == pytest.approx(
         {
             keys.ROLLOUT_ENTROPY: entropy,
             keys.ROLLOUT_KL_K1: 8 * HALF / 16,
@@ -91,16 +91,16 @@ def test_every_metric_by_hand() -> None:
 
 def test_a_verdict_without_responses_has_no_length_metric() -> None:
     right = [replace(each, verdicts=(Verdict.correct,) * 2) for each in GROUPS]
-    found = compute_rollout_metrics(right, CREDITS, scores(), 4)
+    found = compute_rollout_metrics(right, CREDITS, scores())
     assert found["response_length/correct/mean"] == found[keys.RESPONSE_LENGTH_MEAN]
     assert not [key for key in found if key.startswith(keys.RESPONSE_LENGTH_WRONG)]
 
 
 def test_a_grading_task_has_a_mean_score() -> None:
     graded = [replace(each, scores=(0.25, 1.0)) for each in GROUPS]
-    assert compute_rollout_metrics(graded, CREDITS, scores(), 4)[keys.REWARD_SCORE] == 0.625
+    assert compute_rollout_metrics(graded, CREDITS, scores())[keys.REWARD_SCORE] == 0.625
     named = [replace(each, parts=({"judge": 0.5}, {"judge": 1.0})) for each in graded]
-    assert compute_rollout_metrics(named, CREDITS, scores(), 4)["reward/score_judge"] == 0.75
+    assert compute_rollout_metrics(named, CREDITS, scores())["reward/score_judge"] == 0.75
 
 
 def test_a_critic_has_an_explained_variance() -> None:
@@ -125,13 +125,13 @@ def test_token_advantages_replace_the_response_advantage_in_metrics() -> None:
     credit = GroupAdvantages(
         (1.0, -1.0), (9.0, 9.0), (True, False), tuple(TokenAdvantages(torch.tensor(x)) for x in ([0.5, -3.0], [7.0]))
     )
-    found = compute_rollout_metrics(GROUPS[:1], [credit], scores(), 4)
+    found = compute_rollout_metrics(GROUPS[:1], [credit], scores())
     assert (found[keys.BATCH_ADVANTAGE_MIN], found[keys.BATCH_ADVANTAGE_MAX]) == (-3, 0.5)
 
 
 def test_where_nothing_is_kept_there_is_no_advantage() -> None:
     rejected = [replace(credit, kept=(False, False)) for credit in CREDITS]
-    assert not [key for key in compute_rollout_metrics(GROUPS, rejected, scores(), 4) if "advantage" in key]
+    assert not [key for key in compute_rollout_metrics(GROUPS, rejected, scores()) if "advantage" in key]
 
 
 def test_returns_that_do_not_vary_leave_the_explained_variance_out() -> None:

@@ -46,7 +46,6 @@ def test_the_markdown_has_a_column_a_set_and_the_papers_table_below(evaluated: S
     assert "| grpo | 50.0 ± 24.8 | 20.0 ± 0.0 | 3 |" in text
     assert "| raftpp | 70.0 | - | 1 (1 without a value) |" in text
     assert "| Qwen2.5-Math-7B-base | Reinforce-Rej | 81.9 | 44.2 | 43.1 | 56.4 |" in text
-    assert "Reinforce-Rej" not in render_final_scores_markdown(load_sweep_runs(evaluated.uri, "s"), paper=False)
 
 
 def test_the_markdown_warns_if_base_and_methods_have_different_evaluations(evaluated: Store) -> None:
