@@ -251,7 +251,7 @@ def link_or_copy(source: str | Path, target: str | Path) -> None:
 
 @contextmanager
 def atomic_folder(path: Path) -> Iterator[Path]:
-    """A temporary folder next to `path` to fill. If the block raises no error, the folder then becomes `path`.
+    """A temporary folder next to `path` to fill. If the block raises no error, it then becomes `path`, durably.
 
     An empty folder at `path` is replaced. One with files in it raises `OSError`, unless the caller removes it first.
     """
@@ -260,6 +260,9 @@ def atomic_folder(path: Path) -> Iterator[Path]:
     try:
         temporary.mkdir(parents=True)
         yield temporary
+        for file in filter(Path.is_file, temporary.rglob("*")):
+            with open(file, "rb") as content:  # a linked file may be read-only
+                os.fsync(content.fileno())
         os.replace(temporary, path)
     finally:
         shutil.rmtree(temporary, ignore_errors=True)

@@ -1,11 +1,13 @@
 """Paths as a user writes them, for every command alike."""
 
+import errno
+import os
 from pathlib import Path
 
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.core.files import is_module_name, parse_output_path, parse_runs_dir
+from minrl.core.files import atomic_folder, is_module_name, parse_output_path, parse_runs_dir
 
 
 def test_a_tilde_is_the_users_home(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -30,3 +32,24 @@ def test_a_runs_folder_that_is_invalid_in_a_uri_is_rejected(name: str) -> None:
 def test_a_path_is_not_a_module_name() -> None:
     assert is_module_name("lab.tasks")
     assert not any(map(is_module_name, ("", ".", "..lab", "lab/tasks", "lab.", "import", "a b", "1a")))
+
+
+def test_a_folder_appears_only_after_all_its_files_are_on_disk(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    policy, synced = tmp_path / "policy", []
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append((os.read(descriptor, 9), policy.exists())))
+    with atomic_folder(policy) as folder:
+        (folder / "model.safetensors").write_bytes(b"weights")
+        (folder / "adapter").mkdir()
+        (folder / "adapter" / "config.json").write_bytes(b"{}")
+    assert sorted(synced) == [(b"weights", False), (b"{}", False)]
+    assert (policy / "model.safetensors").read_bytes() == b"weights"
+
+
+def test_a_folder_that_the_disk_rejects_does_not_appear(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    def sync(descriptor: int) -> None:
+        raise OSError(errno.EDQUOT, "Disk quota exceeded")
+
+    monkeypatch.setattr(os, "fsync", sync)
+    with pytest.raises(OSError, match="quota"), atomic_folder(tmp_path / "policy") as folder:
+        (folder / "model.safetensors").write_bytes(b"weights")
+    assert not list(tmp_path.iterdir())
