@@ -1,7 +1,7 @@
 """Copies a trial's folder to MLflow, and to W&B and TensorBoard on request, while training continues.
 
 Each tracker reads the folder in its own thread, so that a slow or distant one delays neither training nor the others.
-Their packages are imported after the first step, because each import blocks the interpreter for two seconds.
+A package that is not loaded yet is imported after the first step, because that blocks the interpreter for two seconds.
 """
 
 import logging

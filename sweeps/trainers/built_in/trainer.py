@@ -15,11 +15,13 @@ from minrl.core import keys
 from minrl.core.code_copy import CodeCopy
 from minrl.core.garbage import freeze_imports
 from minrl.core.masking import mask_secrets
+from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import format_scalar
 from minrl.records.directory import AVERAGED_POLICY_DIR, TrialIdentity, TrialRecord, TrialStatus
 from minrl.records.evaluation import NamedEvaluation
 from minrl.records.log import LOG_FILE
 from minrl.records.reevaluation import read_average_power
+from minrl.records.tracking.store import import_mlflow
 from minrl.sweeps.grid.overrides import format_override
 from minrl.sweeps.grid.sweep_grid import Scalar, SweepGrid
 from minrl.sweeps.trainers.built_in.cells import build_checked_cells, iter_unchecked_configs
@@ -107,6 +109,9 @@ class BuiltInTrainer(Trainer):
 
     def train(self, attempt: Attempt) -> Progress:
         run_trial = import_trainer()  # load it now, while the base model may still be training
+        if attempt.tracking is not None:
+            with warn_on_error("the import of MLflow"), freeze_imports():  # else each trial would scan its objects
+                import_mlflow(attempt.tracking.uri)
         config, path = attempt.config, attempt.path
         launcher = attempt.launcher and attempt.launcher(config.resources, path / LOG_FILE)
         arguments = (config, attempt.identity, path, attempt.bases_dir, attempt.tracking, launcher)
