@@ -128,8 +128,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    until = item.config.getoption("until_time")
-    if until is not None and time.time() > until:
+    """A test with a longer timeout than usual has to start earlier, so that none can end later than the others."""
+    until, timeout = item.config.getoption("until_time"), item.get_closest_marker("timeout")
+    further_s = max(0, timeout.args[0] - float(item.config.getini("timeout"))) if timeout else 0
+    if until is not None and time.time() + further_s > until:
         pytest.skip(NO_TIME)
 
 
