@@ -14,11 +14,11 @@ import numpy as np
 
 from minrl.analysis.compare.compared_runs import ComparedRuns
 from minrl.analysis.compare.provenance import Provenance, read_provenance
-from minrl.analysis.measures.evaluation_settings import is_model_setting, is_training_length
+from minrl.analysis.measures.evaluation_settings import EVALUATED_MODEL, is_model_setting, is_training_length
 from minrl.analysis.measures.headlines import infer_better_direction
 from minrl.analysis.measures.histories import STEP_TOLERANCE
 from minrl.analysis.measures.metric_aliases import split_into_word_set
-from minrl.analysis.measures.name_words import FINAL_WORDS, UNTRAINED_WORDS, is_method_name
+from minrl.analysis.measures.name_words import BASELINE_WORDS, FINAL_WORDS, UNTRAINED_WORDS, is_method_name
 from minrl.analysis.runs import UNTRAINED_SUFFIX, drafts
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.slices import find_averaged_axes
@@ -33,6 +33,7 @@ TOO_FEW_EVALUATIONS = "too few evaluations"
 _OR_ACCEPT = ", or add --accept-differences"
 _START_MODEL = ("model_name_or_path", "model.path")  # detection renames the first to the second
 _PUBLIC_MODEL = re.compile(r"\d[bm](?![a-z\d])|qwen|llama|gemma|mistral|smollm|olmo|phi-|gpt|base", re.IGNORECASE)
+_START_WORDS = BASELINE_WORDS | {"sft"}  # in the name of a variant that is the model before training
 # Words in the path of a model that training has saved.
 _CHECKPOINT_WORDS = frozenset(
     (
@@ -144,10 +145,11 @@ def check_same_steps(runs: ComparedRuns) -> Condition:
             reason = f"the runs were evaluated at different steps ({runs.format_by_side(*spans)})"
             return make_acceptable_failure(SAME_STEPS, reason, "evaluate all at the same step", "other steps")
     if not runs.are_planned and max(runs.histories.length) <= 1:
-        length_metrics = [name for name in runs.histories.runs.logged if is_training_length(name)]
-        if length := runs.describe_setting_mismatch(is_training_length) or runs.describe_numeric_mismatch(
-            length_metrics
-        ):
+        pool = runs.histories.runs
+        # Numbers in a column such as ``ckpt`` are steps.
+        columns = [name for name in pool.logged if is_training_length(name) or is_model_setting(name)]
+        length = runs.describe_setting_mismatch(is_training_length) or runs.describe_numeric_mismatch(columns)
+        if length and pool.declared.base not in runs.all_variants:
             reason = f"the runs were evaluated after different {length}"
             return make_acceptable_failure(SAME_STEPS, reason, "train all equally long", "other steps")
         return Condition(SAME_STEPS, ConditionState.unknown, "the files have no steps", is_unrecorded=True)
@@ -199,19 +201,19 @@ def _describe_reused_checkpoint(runs: ComparedRuns) -> str | None:
 
     A model that both sides name is their base model, or else the study is not about training.
     """
-    if not runs.are_evaluations:
+    if runs.are_planned:
         return None
     of, against = (
-        [_describe_checkpoint(recorded, runs.all_variants) for recorded in runs.provenances(side)] for side in (0, 1)
+        [_describe_checkpoint(recorded, runs, side) for recorded in runs.provenances(side)] for side in (0, 1)
     )
     if not set(of).isdisjoint(against):
         return None
     seeds = dict(zip(runs.histories.runs.runs["run_id"], runs.histories.runs.runs["seed"], strict=True))
-    for name, side in zip(runs.names, runs.sides, strict=True):
+    for side, name in enumerate(runs.names):
         seeds_by_model: dict[str, set[int]] = {}
-        for run in side:
+        for run in runs.sides[side]:
             if not run.endswith(UNTRAINED_SUFFIX):
-                model = _describe_checkpoint(read_provenance(runs.histories.runs)[run], runs.all_variants)
+                model = _describe_checkpoint(read_provenance(runs.histories.runs)[run], runs, side)
                 seeds_by_model.setdefault(model, set()).add(seeds[run])
         for model, model_seeds in seeds_by_model.items():
             if model and len(model_seeds) > 1:
@@ -223,18 +225,31 @@ def is_start_model(setting: str, value: str, variants: Sequence[str]) -> bool:
     """Whether the setting can name the model before training, and its value is a public model and no trained one."""
     if not setting.endswith(_START_MODEL) or value.rstrip("/").rpartition("/")[2] in variants:
         return False
+    return _is_public_model(value)
+
+
+def _is_public_model(value: str) -> bool:
     words = split_into_word_set(value) - UNTRAINED_WORDS - {"sft"}
     return bool(_PUBLIC_MODEL.search(value)) and not words & _CHECKPOINT_WORDS and not any(map(is_method_name, words))
 
 
-def _describe_checkpoint(run: Provenance, variants: Sequence[str]) -> str:
-    """The settings that name the evaluated model. A column ``model`` may only name a base model, such as ``org/7b``."""
+def _describe_checkpoint(run: Provenance, runs: ComparedRuns, side: int) -> str:
+    """The settings that name the evaluated model, unless it is the untrained one, which has no seeds of training.
+
+    A column ``model`` may only name a base model, such as ``org/7b``.
+    """
+    if model := run.settings.get(EVALUATED_MODEL):
+        own, other = (split_into_word_set(" ".join(runs.variants[index])) for index in (side, 1 - side))
+        is_untrained = bool(own & _START_WORDS) and own - other <= {*_START_WORDS, "model"}
+        return "" if is_untrained and _is_public_model(model) else model
+    if not runs.are_evaluations:
+        return ""
     model_settings = {
         name: value
         for name, value in run.settings.items()
         if is_model_setting(name)
         and value.lower() not in ("best", *FINAL_WORDS)
-        and not is_start_model(name, value, variants)
+        and not is_start_model(name, value, runs.all_variants)
     }
     paths = {name: value for name, value in model_settings.items() if name.lower() != "model" or value.count("/") > 1}
     return ", ".join(f"{name} {value}" for name, value in sorted(paths.items()))

@@ -5,6 +5,8 @@ from functools import lru_cache
 
 from minrl.analysis.measures.metric_aliases import split_into_word_set
 
+# The readers of evaluation tools record the training run whose model was evaluated: its path without the step.
+EVALUATED_MODEL = "evaluated_model_path"
 # Such a setting has a word of the first two sets, and none of the third.
 PROBLEM_SET_WORDS = {
     "dataset",
@@ -78,16 +80,17 @@ _IRRELEVANT_WORDS = {
 }
 _NUMERIC_EVAL_SETTING = re.compile(
     r"(.*[/.])?((eval_)?((n|num|k)_?)?(few_?)?shots?|(eval|val|test)_(temp|temperature|top_p|k|max_\w+)"
-    r"|(pass_|maj_)?k|best_of(_n)?|(n|num)_votes|limit)",
+    r"|(temp|temperature|top_p)_(eval|val|test)|(pass_|maj_)?k|best_of(_n)?|(n|num)_votes|limit)",
     re.IGNORECASE,
 )
 _TRAINING_LENGTH = re.compile(
-    r"((total|num|n|train|training|trained)_)*(steps|epochs?|updates|iterations)(_(completed|done|trained))?|(last|final)_step",
+    r"((total|num|n|train|training|trained|rl)_)*(steps|epochs?|updates|iterations)(_(completed|done|trained))?"
+    r"|(last|final|train|training)_step|(checkpoint|ckpt)_(step|epoch|iter|iteration)s?",
     re.IGNORECASE,
 )
 _PROBLEM_COUNT = re.compile(
-    r"(.*[/.])?((eval|val|test)_)?(n|total|size|problems|questions|examples|answered|evaluated"
-    r"|(n|num|nb|number_of|total)_?(problems|questions|examples|items|tasks|instances|answered|evaluated|eval\w*|test\w*|val)"
+    r"(.*[/.])?(?!.*_(passed|correct|solved|acc|accuracy)$)((eval|val|test)_)?(n|total|size|problems|questions|examples|answered|evaluated"
+    r"|(n|num|nb|total)_?(problems|questions|examples|items|tasks|instances|answered|evaluated|eval\w*|test\w*|val)"
     r"|(?<=eval_|test_)(n_|num_)?samples)",
     re.IGNORECASE,
 )
@@ -95,7 +98,8 @@ _SAMPLING_SETTING = re.compile(
     r"(.*[/.])?((gen|generation|sampling)_)?(temp|temperature|top_[pk]|do_sample)", re.IGNORECASE
 )
 _LENGTH_LIMIT = re.compile(
-    r"(.*[/.])?(max_(new_|gen_|output_)?tok(en)?s|max_(response|completion|gen)_len(gth)?|generate_max_len)",
+    r"(.*[/.])?(max_(new_|gen_|output_)?tok(en)?s|max_(response|completion|gen)_len(gth)?|generate_max_len)"
+    r"|max_len(gth)?",
     re.IGNORECASE,
 )
 _MODEL_SETTING = re.compile(
@@ -104,28 +108,37 @@ _MODEL_SETTING = re.compile(
 )
 
 
+def _matches_words(pattern: re.Pattern[str], name: str) -> bool:
+    """Whether the name fits, however its words are written: ``n-shot``, ``nShot`` and ``# shot`` are ``n_shot``."""
+    text = "temperature" if name == "T" else re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name).lower()
+    text = re.sub(r"#( ?of )?|(?<![a-z])(number|num|no)\.?[ _]of[ _]", "n ", text)
+    words = re.split(r"(?:[\s_()-]|\.(?!\w))+", text)  # a dot between words separates the sections of a configuration
+    return pattern.fullmatch("_".join(filter(None, words))) is not None
+
+
 @lru_cache(10_000)
 def is_sampling_setting(name: str) -> bool:
     """Whether a setting is one of sampling. The name does not show whether it is for training or for evaluations."""
-    return _SAMPLING_SETTING.fullmatch(name) is not None
+    return _matches_words(_SAMPLING_SETTING, name)
 
 
 @lru_cache(10_000)
 def is_length_limit(name: str) -> bool:
     """Whether a setting limits the length of responses. Trainers use one limit for training and evaluations."""
-    return _LENGTH_LIMIT.fullmatch(name) is not None
+    return _matches_words(_LENGTH_LIMIT, name)
 
 
 @lru_cache(10_000)
 def is_model_setting(name: str) -> bool:
     """Whether a setting names a model: the base model in a training log, the trained one in an evaluation."""
-    return _MODEL_SETTING.fullmatch(name) is not None
+    return _matches_words(_MODEL_SETTING, name)
 
 
 @lru_cache(10_000)
 def may_affect_score(name: str) -> bool:
     """Whether a study keeps this setting for each run, to show what its scores have measured."""
-    return is_evaluation_setting(name) or is_sampling_setting(name) or is_length_limit(name) or is_model_setting(name)
+    checks = (is_evaluation_setting, is_sampling_setting, is_length_limit, is_model_setting)
+    return name == EVALUATED_MODEL or any(check(name) for check in checks)
 
 
 @lru_cache(10_000)
@@ -139,16 +152,16 @@ def is_evaluation_setting(name: str) -> bool:
 @lru_cache(10_000)
 def is_problem_count(name: str) -> bool:
     """Whether a column of numbers is the number of evaluated problems."""
-    return _PROBLEM_COUNT.fullmatch(name) is not None
+    return _matches_words(_PROBLEM_COUNT, name)
 
 
 @lru_cache(10_000)
 def is_numeric_eval_setting(name: str) -> bool:
     """Whether a column of numbers is a setting of the evaluation, such as the number of examples in its prompt."""
-    return _NUMERIC_EVAL_SETTING.fullmatch(name) is not None
+    return _matches_words(_NUMERIC_EVAL_SETTING, name)
 
 
 @lru_cache(10_000)
 def is_training_length(name: str) -> bool:
     """Whether a setting or a column of numbers is the length of training."""
-    return _TRAINING_LENGTH.fullmatch(name) is not None
+    return _matches_words(_TRAINING_LENGTH, name)

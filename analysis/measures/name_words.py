@@ -8,7 +8,8 @@ from minrl.analysis.measures.headlines import MetricCategory, classify_metric
 
 WORD_START, WORD_END = r"(?<![^\W_])", r"(?![^\W_])"  # of a word in a name, in which _ is a separator
 VARIANT_COLUMNS = ("variant", "algorithm", "algo", "method", "loss_type", "adv_estimator", "advantage_estimator")
-SEED_COLUMNS = ("seed", "random_seed", "train_seed", "training_seed")
+TRAINING_SEED_COLUMNS = ("train_seed", "training_seed")  # next to these, another seed is that of an evaluation
+SEED_COLUMNS = ("seed", "random_seed", *TRAINING_SEED_COLUMNS)
 # In order of preference. W&B's own `_step` counts calls of `log`, and a training step may have several.
 STEP_COLUMNS = ("step", "global_step", "train/global_step", "training/global_step", "_step", "steps", "iteration")
 

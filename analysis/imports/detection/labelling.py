@@ -7,7 +7,7 @@ from itertools import product
 from pathlib import Path
 
 from minrl.analysis.imports import LoggedRun
-from minrl.analysis.imports.detection.name_doubts import check_labels
+from minrl.analysis.imports.detection.name_doubts import check_labels, check_training_seed
 from minrl.analysis.imports.detection.names import (
     KEEP_NAMES_OPTION,
     ParsedRunName,
@@ -43,6 +43,8 @@ def label_family(parts: Sequence[FilePart], root: Path, options: ReadOptions) ->
         family.pieces[index] = _apply_names(piece, name, path, root, has_one_seed)
     if options.pattern is None:
         family.doubts += check_labels(family.pieces)
+        if has_one_seed:
+            family.doubts += check_training_seed(family)
     _apply_settings(family, options)
     _apply_axes(family, options)
     if not options.newest:

@@ -4,10 +4,17 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from minrl.analysis.imports.detection.names import CONDITION, SEED, SHORT_SEED, SHOTS
-from minrl.analysis.imports.detection.parts import FoundPiece
+from minrl.analysis.imports.detection.parts import FileFamily, FoundPiece
 from minrl.analysis.imports.groups import group_into_lists, group_into_sets
 from minrl.analysis.imports.pieces import ImportDoubt
-from minrl.analysis.measures.name_words import BENCHMARK_NAME, WORD_END, WORD_START, is_method_name
+from minrl.analysis.measures.name_words import (
+    BENCHMARK_NAME,
+    TRAINING_SEED_COLUMNS,
+    WORD_END,
+    WORD_START,
+    is_method_name,
+)
+from minrl.core.tables import normalize_column_name
 from minrl.core.values import join_truncated
 
 _SeedsByVariant = Mapping[str, set[int | None]]
@@ -19,6 +26,11 @@ _WORD_SEPARATOR = re.compile(r"[_/ ]+|(?<!\de)-|(?<=po)(?=\d)")  # also that in 
 _SPLIT = re.compile(f"{WORD_START}(?:val|valid|validation|dev|test|ood){WORD_END}", re.IGNORECASE)
 _EVALUATION_SEED = re.compile(
     WORD_START + r"(?:eval|evaluation|test|sample|sampling|gen|generation|decode|decoding|inference|fewshot)[-_ ]?seed",
+    re.IGNORECASE,
+)
+# The files of several processes. Their ranks begin with 0 and 1, and those of LoRA do not.
+_SHARD = re.compile(
+    WORD_START + r"(?:rank[-_]?0*[01]|(?:shard|chunk|part|worker|proc|process)[-_]?\d+(?:[-_]?of[-_]?\d+)?)" + WORD_END,
     re.IGNORECASE,
 )
 # How people tell repeated runs apart: a number, an id or a word.
@@ -61,6 +73,15 @@ def check_labels(pieces: Sequence[FoundPiece]) -> Iterator[ImportDoubt]:
         )
 
 
+def check_training_seed(family: FileFamily) -> Iterator[ImportDoubt]:
+    """Asks if names have several seeds, although all files have the same one in a column such as ``train_seed``."""
+    column = family.parts[0].roles.get("seed", "")
+    if normalize_column_name(column) in TRAINING_SEED_COLUMNS and len({piece.seed for piece in family.pieces}) > 1:
+        yield ImportDoubt(
+            f"all files have the same {column}. Are the seeds in the names those of training? {_STATE_IT}"
+        )
+
+
 def check_variant_words(pieces: Sequence[FoundPiece], are_stated: bool) -> Iterator[ImportDoubt]:
     """Asks if the variants differ in a known word for how, or on what, a model was evaluated.
 
@@ -86,6 +107,11 @@ def check_variant_names(pieces: Sequence[FoundPiece]) -> Iterator[ImportDoubt]:
         yield ImportDoubt(f"one result of {mixed[0]} has no seed. Is it another run, or a summary?", mixed)
     if nested := tuple(name for name in seeds if name.rpartition("/")[0] in seeds):
         yield ImportDoubt(f"{nested[0]} is in the folder of another run. Is it a variant, too?", nested)
+    if len(shards := {match[0] for name in seeds for match in _SHARD.finditer(name)}) > 1:
+        yield ImportDoubt(
+            f"are {_format_words(sorted(shards))} in the names variants (--pattern), or shards of one run? Join shards "
+            "in one file, or name their `metrics` in a study file."
+        )
     further = {match[0] for name in seeds for pattern in (SEED, SHORT_SEED) if (match := pattern.search(name))}
     if len(further) > 1:
         yield ImportDoubt(

@@ -16,6 +16,7 @@ from minrl.analysis.measures.name_words import (
     SEED_COLUMNS,
     SETTING_NAME,
     STEP_COLUMNS,
+    TRAINING_SEED_COLUMNS,
     VARIANT_COLUMNS,
     are_split_names,
     is_accuracy_metric,
@@ -131,7 +132,8 @@ def _assign_run_columns(frame: SourceFrame, roles: ColumnRoles, options: ReadOpt
     def select_varying(names: Sequence[str]) -> list[str]:
         return [name for name in _iter_free_columns(frame, names, roles) if len(frame.list_unique_values(name)) > 1]
 
-    roles.seed = next(_iter_free_columns(frame, (options.seed,) if options.seed else SEED_COLUMNS, roles), None)
+    seed_columns = (options.seed,) if options.seed else (*TRAINING_SEED_COLUMNS, *SEED_COLUMNS)
+    roles.seed = next(_iter_free_columns(frame, seed_columns, roles), None)
     if options.variant:
         roles.variant = frame.find_column((options.variant,))
     else:

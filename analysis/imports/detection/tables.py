@@ -67,6 +67,11 @@ def parse_sheet(sheet: Sheet, kind: str, file_format: str, options: ReadOptions,
     is_counted = sheet.is_counted or (roles.steps is not None and roles.step is None)
     if is_counted:
         decisions.notes.append("there are no steps, so rows are counted as steps")
+    if sheet.replaced and not options.newest:
+        decisions.questions.append(
+            f"evaluations of one model in one folder differ in {', '.join(sheet.replaced)}. Does only the newest count "
+            "(--newest)? Otherwise name the files, or give each evaluation its own folder."
+        )
     keys["exclude"] = decisions.exclude
     if roles.key and roles.value:
         keys["pivot"] = {roles.key: roles.value}

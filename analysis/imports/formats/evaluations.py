@@ -1,16 +1,19 @@
 """Turns the results of evaluation tools into sheets: names their runs, and keeps the newest of repeated results."""
 
+import hashlib
+import json
 import math
 import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from statistics import fmean
 
 from minrl.analysis.imports.formats.json_rows import JsonRow, UnusedFiles
 from minrl.analysis.imports.formats.sheet import Sheet, SkipReason
-from minrl.analysis.imports.groups import common_prefix_length, group_into_lists
+from minrl.analysis.imports.groups import common_prefix_length, group_into_lists, group_into_sets
+from minrl.analysis.measures.evaluation_settings import EVALUATED_MODEL, is_evaluation_setting
 from minrl.core.values import join_truncated
 
 TIMESTAMP_REGEX = r"\d{4}-\d\d-\d\dT\d\d[-:]\d\d[-:]\d\d(?:\.\d+)?"  # in names of files
@@ -24,6 +27,10 @@ _MAX_COPIES_SHARE = 0.05  # so few copies make an interval at most 5% too narrow
 _STEP = re.compile(r"(?:checkpoint|ckpt|global_step|step|iter)[-_]?\d+")
 _SEED = re.compile(r"(?:seed|s)?[-_]?\d+")
 _EXPORT_FOLDER = re.compile(r"actor|huggingface|hf|(?:merged|final)(?:[-_](?:model|hf|checkpoint))?")  # last folders
+# The parameters of lighteval and Inspect that change the distribution of responses.
+_SAMPLING_PARAMETER = re.compile(
+    r"temperature|top_[pk]|min_p|(max|min)_(new_)?tokens|\w+_penalty|best_of|(reasoning_)?effort|reasoning_tokens"
+)
 
 
 @dataclass(frozen=True)
@@ -36,6 +43,7 @@ class BenchmarkEvaluation:
     totals: the metrics as the tool reported them; empty if only the file of responses is there.
     responses: rows with `problem`, from `response_files`.
     accuracies: the metrics that are shares of correct responses, the main one first.
+    revision: the model's branch, tag or commit; empty for the default one.
     """
 
     file: Path
@@ -48,6 +56,28 @@ class BenchmarkEvaluation:
     responses: Sequence[JsonRow] = ()
     response_files: Sequence[Path] = ()
     settings: Mapping[str, str] = field(default_factory=dict)
+    revision: str = ""
+
+
+def read_revision(arguments: JsonRow) -> str:
+    """The revision and the subfolder in the arguments of a model, as a path. It is empty for the default ones."""
+    parts = (str(arguments.get(name) or "") for name in ("revision", "subfolder"))
+    return "/".join(part for part in parts if part not in ("", "main"))
+
+
+def describe_sampling(parameters: JsonRow) -> str:
+    """The parameters that are set, such as ``temperature=0.6 top_p=0.95``. Seeds and batch sizes do not count."""
+    texts = (
+        f"{name}={value:g}" if isinstance(value, float) else f"{name}={value}"
+        for name, value in sorted(parameters.items())
+        if value is not None and _SAMPLING_PARAMETER.fullmatch(name)
+    )
+    return " ".join(texts) or "default"
+
+
+def hash_setting(value: object) -> str:
+    """A short text that stands for a long setting, such as a prompt."""
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:8]
 
 
 def select_accuracy_metrics(names: Collection[str]) -> list[str]:
@@ -95,7 +125,8 @@ def evaluations_to_sheets(
             older[file].append(benchmark)
         # All models must use the same accuracy, so the one that most of them have comes first.
         main = sorted(newest.accuracies, key=lambda name: (-counts[benchmark, name], -votes[benchmark, name]))
-        added = _build_sheets(newest, path, main)
+        replaced = _list_changed_settings(earlier, newest)
+        added = [replace(sheet, replaced=replaced) for sheet in _build_sheets(newest, path, main)]
         sheets += added
         used |= {newest.file, *newest.response_files}
         if not any(sheet.part.endswith(_BY_PROBLEM_SUFFIX) for sheet in added):
@@ -112,9 +143,26 @@ def _group_by_run_and_benchmark(
     evaluations: Sequence[BenchmarkEvaluation],
 ) -> dict[tuple[Path, str], list[BenchmarkEvaluation]]:
     """The evaluations by run and benchmark, the newest last. A trial with `limit` comes before full evaluations."""
-    paths = _build_run_paths({(result.place, result.model) for result in evaluations})
+    revisions = group_into_sets(((result.place, result.model), result.revision) for result in evaluations)
+
+    def identify_run(result: BenchmarkEvaluation) -> tuple[Path, str]:
+        """A revision is a part of the name if it is a step, or if it tells models apart."""
+        is_needed = _STEP.fullmatch(result.revision) or len(revisions[result.place, result.model]) > 1
+        return result.place, f"{result.model}/{result.revision}" if is_needed else result.model
+
+    paths = _build_run_paths(set(map(identify_run, evaluations)))
     in_order = sorted(evaluations, key=lambda result: ("limit" not in result.settings, result.time, result.file))
-    return group_into_lists(((paths[result.place, result.model], result.benchmark), result) for result in in_order)
+    return group_into_lists(((paths[identify_run(result)], result.benchmark), result) for result in in_order)
+
+
+def _list_changed_settings(earlier: Sequence[BenchmarkEvaluation], newest: BenchmarkEvaluation) -> list[str]:
+    """The settings that show that earlier evaluations are no repeats of the newest. Trials with `limit` are none."""
+    rivals = [result for result in earlier if ("limit" in result.settings) == ("limit" in newest.settings)]
+    return [
+        name
+        for name, value in newest.settings.items()
+        if is_evaluation_setting(name) and any(result.settings.get(name, value) != value for result in rivals)
+    ]
 
 
 def _build_sheets(result: BenchmarkEvaluation, path: Path, accuracies: Sequence[str]) -> list[Sheet]:
@@ -128,6 +176,8 @@ def _build_sheets(result: BenchmarkEvaluation, path: Path, accuracies: Sequence[
     main = next((key for key in ("accuracy", *accuracies) if 0 <= values.get(key, -1) <= 1), None)
     aliases = {"accuracy": main} if main is not None and "accuracy" not in values else {}
     settings = {f"{key}.{result.benchmark}": text for key, text in (aliases | dict(result.settings)).items()}
+    if parts := _split_model_and_step(f"{result.model}/{result.revision}")[0]:
+        settings[EVALUATED_MODEL] = ("/" if result.model.startswith("/") else "") + "/".join(parts)
     columns = aliases | {key: key for key in values}
     sheets = []
     if total := {name: values[key] for name, key in columns.items() if key not in by_problem}:

@@ -16,10 +16,13 @@ import pyarrow as pa
 
 from minrl.analysis.imports.formats.evaluations import (
     BenchmarkEvaluation,
+    describe_sampling,
     evaluations_to_sheets,
+    hash_setting,
     infer_output_path,
     merge_copies,
     parse_file_timestamp,
+    read_revision,
 )
 from minrl.analysis.imports.formats.json_rows import (
     JsonRow,
@@ -120,16 +123,27 @@ def _parse_evaluation(file: Path, log: JsonRow) -> BenchmarkEvaluation:
         [values | {"problem": str(sample.get("id"))} for sample, values in scored],
         [sample.get("input") and [sample.get(key) for key in ("input", "choices", "target")] for sample, _ in scored],
     )
-    model = (
-        dict_or_empty(metadata.get("model_args")).get("model_path") or str(metadata.get("model", "")).partition("/")[2]
-    )
-    config = dict_or_empty(metadata.get("config"))
-    settings = {key: str(config[key]) for key in ("epochs", "limit") if config.get(key) is not None}
+    arguments = dict_or_empty(metadata.get("model_args"))
+    model = arguments.get("model_path") or str(metadata.get("model", "")).partition("/")[2]
+    settings, revision = _extract_settings(metadata, dict_or_empty(log.get("plan"))), read_revision(arguments)
     benchmark = str(metadata.get("task")).rpartition("/")[2]
     output_path, time = infer_output_path(file, file.parent), _get_creation_time(metadata, file)
     return BenchmarkEvaluation(
-        file, output_path, str(model), time, benchmark, totals, accuracies, rows, [file], settings
+        file, output_path, str(model), time, benchmark, totals, accuracies, rows, [file], settings, revision
     )
+
+
+def _extract_settings(metadata: JsonRow, plan: JsonRow) -> dict[str, str]:
+    """What decides the meaning of the result. The parameters of the plan override those of the model."""
+    config = dict_or_empty(metadata.get("config"))
+    settings = {key: str(config[key]) for key in ("epochs", "limit") if config.get(key) is not None}
+    arguments = select_numeric_fields(dict_or_empty(metadata.get("task_args")))  # such as the number of shots
+    settings |= {f"eval_{name}": f"{value:g}" for name, value in arguments.items()}
+    if plan:
+        generation = dict_or_empty(metadata.get("model_generate_config")) | dict_or_empty(plan.get("config"))
+        settings["eval_sampling"] = describe_sampling(generation)
+        settings["eval_system_prompt"] = hash_setting(generation.get("system_message"))
+    return settings
 
 
 def _get_creation_time(metadata: JsonRow, file: Path) -> str:

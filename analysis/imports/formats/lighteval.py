@@ -1,4 +1,4 @@
-"""Reads the results and details of lighteval. Checked in the sources of 0.8.1 and 0.13.0."""
+"""Reads the results and details of lighteval. Checked in the sources of 0.8.1, 0.9.2 and 0.13.0."""
 
 import re
 from collections import Counter, defaultdict
@@ -11,10 +11,13 @@ from pyarrow import parquet
 from minrl.analysis.imports.formats.evaluations import (
     TIMESTAMP_REGEX,
     BenchmarkEvaluation,
+    describe_sampling,
     evaluations_to_sheets,
+    hash_setting,
     infer_output_path,
     merge_copies,
     parse_file_timestamp,
+    read_revision,
     select_accuracy_metrics,
 )
 from minrl.analysis.imports.formats.json_rows import (
@@ -77,7 +80,9 @@ def _read_evaluations(
 ) -> Iterator[BenchmarkEvaluation]:
     """One for each task. The average over a task's subtasks replaces them, and the average over all is left out."""
     content = read_json_object(file)
-    model = str(dict_or_empty(content.get("config_general")).get("model_name") or "")
+    general = dict_or_empty(content.get("config_general"))
+    config = general | dict_or_empty(general.get("model_config"))  # older versions have no model_config
+    model, revision = str(general.get("model_name") or ""), read_revision(config)
     folder = file.parent
     tool_folders = ("results", *Path(model.strip("/")).parts)
     if folder.parts[-len(tool_folders) :] == tool_folders:
@@ -107,13 +112,25 @@ def _read_evaluations(
         for task, path in used.items():
             prefix = "" if task == key else f"{_split_task_and_shots(task)[0]}/"
             rows.extend(_read_problem_rows(path, prefix))
-        settings = {"shots": shots}
+        settings = {"shots": shots, **_extract_run_settings(config)}
         if _AVERAGE in key:
             settings["subtasks"] = str(len(tasks))
         accuracies = select_accuracy_metrics(totals)
         yield BenchmarkEvaluation(
-            file, output_path, model, time, name, totals, accuracies, rows, list(used.values()), settings
+            file, output_path, model, time, name, totals, accuracies, rows, list(used.values()), settings, revision
         )
+
+
+def _extract_run_settings(config: JsonRow) -> dict[str, str]:
+    """What decides the meaning of all results in a file, as far as this version of lighteval records it."""
+    settings = {}
+    if config.get("max_samples") is not None:
+        settings["limit"] = str(config["max_samples"])
+    if "generation_parameters" in config:
+        settings["eval_sampling"] = describe_sampling(dict_or_empty(config["generation_parameters"]))
+    if "system_prompt" in config:
+        settings["eval_system_prompt"] = hash_setting(config["system_prompt"])
+    return settings
 
 
 def _read_problem_rows(file: Path, prefix: str) -> list[JsonRow]:

@@ -3,8 +3,6 @@
 The harness's seeds choose few-shot examples and responses. They are not seeds of training, so they are not read.
 """
 
-import hashlib
-import json
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -14,9 +12,11 @@ from minrl.analysis.imports.formats.evaluations import (
     TIMESTAMP_REGEX,
     BenchmarkEvaluation,
     evaluations_to_sheets,
+    hash_setting,
     infer_output_path,
     merge_copies,
     parse_file_timestamp,
+    read_revision,
     select_accuracy_metrics,
 )
 from minrl.analysis.imports.formats.json_rows import (
@@ -34,8 +34,8 @@ _RESULTS = re.compile(rb'\W*"results"\s*:\s*\{\s*"[^"]+"\s*:\s*\{')
 _METRIC = re.compile(rb'"[\w@-]+,[\w@-]+"\s*:')
 _SAMPLES = re.compile(rf"samples_(?P<task>.+?)(?:_{TIMESTAMP_REGEX})?\.jsonl")
 _ID = re.compile(r"(^|_)(u?id|idx|index)$", re.IGNORECASE)
-# The harness takes the first of these arguments.
-_MODEL_ARGUMENTS = ("peft", "delta", "pretrained", "model", "path", "engine")
+# The first of these arguments names the model, so an adapter comes before its base model.
+_MODEL_ARGUMENTS = ("lora_local_path", "peft", "delta", "pretrained", "model", "path", "engine")
 
 
 def _is_lm_eval_file(file: Path, start: bytes) -> bool:
@@ -77,7 +77,11 @@ def _read_evaluations(file: Path, samples: Mapping[str, Path]) -> Iterator[Bench
     covered = {task for group, tasks in subtasks.items() if results.get(group) for task in tasks}
     has_model_folder = file.parent.name == content.get("model_name_sanitized")
     output_path = infer_output_path(file, file.parent.parent if has_model_folder else file.parent)
-    model, time = _extract_model_name(content), parse_file_timestamp(file)
+    arguments, time = _parse_model_arguments(content), parse_file_timestamp(file)
+    # Without such an argument, the harness writes a random name.
+    model_key = next((key for key in _MODEL_ARGUMENTS if arguments.get(key)), "")
+    model = str(arguments.get(model_key, ""))
+    revision = read_revision(arguments) if model_key in ("pretrained", "model") else ""  # not that of a base model
     for name, totals in results.items():
         if name in covered or not totals:
             continue
@@ -88,16 +92,17 @@ def _read_evaluations(file: Path, samples: Mapping[str, Path]) -> Iterator[Bench
             for task, path in used.items()
             for row in _read_problem_rows(path, "" if task == name else f"{task}/", _list_filter_names(content, task))
         ]
+        shots, first_task = dict_or_empty(content.get("n-shot")), min(tasks, default=name)  # groups have no settings
         setup = {
-            "shots": dict_or_empty(content.get("n-shot")).get(name),
+            "shots": shots.get(name, shots.get(first_task)),
             "limit": dict_or_empty(content.get("config")).get("limit"),
             "subtasks": len(tasks) if subtasks.get(name) else None,
-            **_extract_task_settings(content, name),
+            **_extract_task_settings(content, first_task),
         }
         settings = {key: str(value) for key, value in setup.items() if value is not None}
         accuracies = select_accuracy_metrics(totals)
         yield BenchmarkEvaluation(
-            file, output_path, model, time, name, totals, accuracies, rows, list(used.values()), settings
+            file, output_path, model, time, name, totals, accuracies, rows, list(used.values()), settings, revision
         )
 
 
@@ -108,15 +113,13 @@ def _extract_task_settings(content: JsonRow, task: str) -> dict[str, object]:
     if not config:
         return {}
     generation = (dict_or_empty(config.get("generation_kwargs")), run.get("gen_kwargs") or "")
-    texts = {"eval_prompt": config.get("doc_to_text"), "eval_generation": generation}
     return {
         "eval_split": config.get("test_split") or config.get("validation_split"),
         "eval_version": dict_or_empty(content.get("versions")).get(task),
         "eval_chat_template": bool(content["chat_template"]) if "chat_template" in content else None,
-        **{
-            name: hashlib.sha256(json.dumps(text, sort_keys=True).encode()).hexdigest()[:8]
-            for name, text in texts.items()
-        },
+        "eval_prompt": hash_setting(config.get("doc_to_text")),
+        "eval_system_prompt": hash_setting(content.get("system_instruction")),
+        "eval_generation": hash_setting(generation),
     }
 
 
@@ -152,13 +155,9 @@ def _expand_group_subtasks(content: JsonRow, file: Path) -> dict[str, list[str]]
     return subtasks
 
 
-def _extract_model_name(content: JsonRow) -> str:
-    """The model's name from its arguments. Without one, the harness writes a random name."""
+def _parse_model_arguments(content: JsonRow) -> JsonRow:
     model_args = dict_or_empty(content.get("config")).get("model_args")
-    arguments = (
-        dict(re.findall(r"(\w+)=([^,]*)", model_args)) if isinstance(model_args, str) else dict_or_empty(model_args)
-    )
-    return next((str(arguments[key]) for key in _MODEL_ARGUMENTS if key in arguments), "")
+    return dict(re.findall(r"(\w+)=([^,]*)", model_args)) if isinstance(model_args, str) else dict_or_empty(model_args)
 
 
 def _list_filter_names(content: JsonRow, task: str) -> list[str]:

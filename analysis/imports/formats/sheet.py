@@ -52,6 +52,7 @@ class Sheet:
     part: which part of the file it is, if the file has several.
     is_counted: the file has no steps, and the reader has numbered its lines.
     notes: what else the reader has decided.
+    replaced: the settings that were different in older evaluations, which this one replaces.
     run: what a tracker has logged. The sheet then has no rows.
     has_key: if the rows were mappings, which of them had each metric whose NaN may mean that training broke down.
     """
@@ -64,6 +65,7 @@ class Sheet:
     part: str = ""
     is_counted: bool = False
     notes: Sequence[str] = ()
+    replaced: Sequence[str] = ()
     run: LoggedRun | None = None
     has_key: Mapping[str, pd.Series[bool]] | None = None
 

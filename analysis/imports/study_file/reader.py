@@ -71,21 +71,27 @@ def place_rows(source: StudyFileSource, tables: Sequence[FileTable], counts: Imp
     return PlacedRows(source, rows, roles, steps, *_find_runs(source, rows, roles), *_find_parts(source, rows, roles))
 
 
+def _get_role_key(source: StudyFileSource, column: str) -> str:
+    """The key of an axis or a condition among the roles. An axis ``seed`` must not replace ``seed: train_seed``."""
+    return column if source.roles.get(column) in (None, column) else f"{column}_name"
+
+
 def _find_runs(
     source: StudyFileSource, rows: StudyFileRows, roles: Mapping[str, TextColumn]
 ) -> tuple[Ints, list[RunKey]]:
-    for role in ("variant", *(() if source.is_auto else source.axes)):
+    axes = {axis: _get_role_key(source, axis) for axis in source.axes}
+    for role in ("variant", *(() if source.is_auto else axes.values())):
         if (roles[role].codes < 0).any():
             raise rows.make_empty_cell_error(int(roles[role].codes.argmin()), role)
     seeds = rows.parse_integers(roles["seed"], "seed") if "seed" in roles else np.full(len(rows), -1)
-    columns = [roles[role] for role in ("variant", "repeat", *source.axes) if role in roles]
+    columns = [roles[role] for role in ("variant", "repeat", *axes.values()) if role in roles]
     groups, first_rows = rows.group_rows_by(columns, pd.factorize(seeds)[0])
     return groups, [
         RunKey(
             str(roles["variant"].get_text(row)),
             None if seeds[row] < 0 else int(seeds[row]),
             roles["repeat"].get_text(row) if "repeat" in roles else None,
-            tuple((axis, roles[axis].get_text(row) or "") for axis in source.axes),
+            tuple((axis, roles[key].get_text(row) or "") for axis, key in axes.items()),
         )
         for row in first_rows
     ]
@@ -94,7 +100,8 @@ def _find_runs(
 def _find_parts(
     source: StudyFileSource, rows: StudyFileRows, roles: Mapping[str, TextColumn]
 ) -> tuple[Ints, list[PartKey]]:
-    part_roles = [role for role in ("split", "benchmark", *source.conditions) if role in roles]
+    conditions = (_get_role_key(source, name) for name in source.conditions)
+    part_roles = [role for role in ("split", "benchmark", *conditions) if role in roles]
     groups, first_rows = rows.group_rows_by([roles[role] for role in part_roles])
     if "split" in roles and source.held_out not in (None, *roles["split"].texts):
         raise ConfigError(
@@ -150,7 +157,7 @@ def _map_roles_to_columns(source: StudyFileSource, rows: StudyFileRows) -> dict[
         raise ConfigError(
             f"variant is missing: name one of the columns {join_truncated(rows.names, 12)}, or add {{variant}} to files"
         )
-    by_name = {name: name for name in (*source.axes, *source.conditions)}
+    by_name = {_get_role_key(source, name): name for name in (*source.axes, *source.conditions)}
     return {role: text for role, text in roles.items() if text} | by_name
 
 

@@ -33,6 +33,7 @@ from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_me
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.evaluation_settings import (
     is_length_limit,
+    is_model_setting,
     is_numeric_eval_setting,
     is_problem_count,
     is_sampling_setting,
@@ -154,7 +155,7 @@ def _choose_metrics(comparisons: Comparisons, runs: Runs, endpoints: Sequence[st
         needed.update((run_score.FINAL + keys.SCORE, *GUESSED_KEYS))
     predicates = [is_problem_count, is_training_length, is_numeric_eval_setting, is_sampling_setting]
     if runs.has_one_step:
-        predicates.append(is_length_limit)
+        predicates += [is_length_limit, is_model_setting]
     return [
         key
         for key in runs.logged

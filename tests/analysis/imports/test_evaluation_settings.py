@@ -1,0 +1,168 @@
+"""The model and the settings that an evaluation has recorded decide whether there is a test."""
+
+import pytest
+
+from minrl import open_study
+from minrl.analysis.measures import evaluation_settings as names
+from tests.analysis.imports.reading import read, read_and_describe
+from tests.analysis.imports.test_layouts import csv, lines, write
+
+RUNS = [(name, seed, 0.5 + gain * (1 + seed / 10)) for name, gain in (("grpo", 0), ("new", 0.1)) for seed in (1, 2, 3)]
+
+
+def lm_eval(value, model, revision="main", temperature=0, limit=None):
+    return {
+        "results": {"math": {"exact_match,none": value}},
+        "group_subtasks": {"math": ["algebra"]},
+        "configs": {"algebra": {"generation_kwargs": {"temperature": temperature}}},
+        "config": {"model_args": f"pretrained={model},revision={revision}", "limit": limit},
+    }
+
+
+def lighteval(value, model, revision="main", temperature=0, limit=None):
+    config = {"revision": revision, "generation_parameters": {"temperature": temperature, "seed": round(value * 999)}}
+    general = {"model_name": model, "max_samples": limit, "model_config": config}
+    return {"config_general": general, "results": {"math|0": {"extractive_match": value}}}
+
+
+def old_lighteval(*arguments, **settings):
+    content = lighteval(*arguments, **settings)
+    content["config_general"] |= content["config_general"].pop("model_config")
+    return content
+
+
+def inspect(value, model, revision="main", temperature=0, limit=None):
+    return {
+        "version": 2,
+        "status": "success",
+        "eval": {
+            "task": "math",
+            "model": f"hf/{model}",
+            "model_args": {"revision": revision},
+            "config": {"limit": limit},
+        },
+        "plan": {"config": {"temperature": temperature, "max_connections": round(value * 999)}},
+        "results": {"scores": [{"name": "match", "metrics": {"accuracy": {"value": value}}}]},
+    }
+
+
+each_tool = pytest.mark.parametrize("tool", [lm_eval, lighteval, inspect])
+
+
+def evaluate(folder, tool, model="out/{name}-seed{seed}", day=1, runs=RUNS, **settings):
+    for name, seed, value in runs:
+        content = tool(value, model.format(name=name, seed=seed), **settings)
+        write(folder, {f"{name}-seed{seed}/results_2026-01-0{day}T10-00-00.json": content})
+    return folder
+
+
+def verdict(source, against="grpo", **options):
+    return str(open_study(source, **options).table(against).brief)
+
+
+@each_tool
+def test_seeds_that_evaluate_one_model_give_no_test(tmp_path, tool):
+    assert "is better" in verdict(evaluate(tmp_path / "a", tool))
+    assert "evaluate one model (lab/qwen-7b-new)" in verdict(evaluate(tmp_path / "b", tool, "lab/qwen-7b-{name}"))
+
+
+def test_checkpoints_of_one_run_are_one_model(tmp_path):
+    for day in (1, 2):
+        evaluate(tmp_path, lm_eval, f"/out/{{name}}/checkpoint-{day}00", day)
+    assert "evaluate one model (/out/new)" in verdict(tmp_path)
+
+
+def test_the_untrained_model_may_be_evaluated_with_several_seeds(tmp_path):
+    evaluate(tmp_path, lm_eval, "Qwen/Qwen3-4B", runs=[("base", seed, 0.3 + seed / 99) for seed in (1, 2, 3)])
+    assert "better" in verdict(evaluate(tmp_path, lm_eval, runs=RUNS[3:]), "base").splitlines()[0]
+
+
+@each_tool
+def test_a_revision_that_is_a_step_counts_as_one(tmp_path, tool):
+    evaluate(tmp_path, tool, revision="step500")
+    evaluate(tmp_path, tool, day=2, runs=[(name, seed, 0.7 - value) for name, seed, value in RUNS], revision="step100")
+    assert open_study(tmp_path).compare("new", "grpo").effect == pytest.approx(0.12)
+
+
+def test_other_revisions_are_other_models(tmp_path):
+    folder = evaluate(tmp_path / "f", lm_eval, revision="abc")
+    assert read_and_describe(folder).doubts == []
+    assert "abc, xyz" in read_and_describe(evaluate(folder, lm_eval, day=2, revision="xyz")).doubts[0].question
+
+
+@each_tool
+def test_only_an_evaluation_with_the_same_settings_is_a_repeat(tmp_path, tool):
+    folder = evaluate(evaluate(tmp_path / "f", tool), tool, day=2)
+    assert read_and_describe(evaluate(folder, tool, day=3, temperature=1, limit=10)).doubts == []
+    (doubt,) = read_and_describe(evaluate(folder, tool, day=4, temperature=1)).doubts
+    assert "in one folder differ in eval_" in doubt.question
+    assert "is better" in verdict(folder, newest=True)
+
+
+@pytest.mark.parametrize("tool", [lm_eval, lighteval, old_lighteval, inspect])
+def test_another_temperature_gives_no_test(tmp_path, tool):
+    evaluate(tmp_path, tool, runs=RUNS[:3])
+    assert "measured with another eval_" in verdict(evaluate(tmp_path, tool, runs=RUNS[3:], temperature=0.6))
+
+
+@pytest.mark.parametrize(
+    ("check", "fitting", "others"),
+    [
+        (names.is_numeric_eval_setting, "n-shot,# shots,No. of shots,Few-shot,Eval temperature", "GSM8K (5-shot)"),
+        (names.is_sampling_setting, "Temp.,T,Top-p,topP,rollout.temperature", "t,attempt"),
+        (names.is_length_limit, "Max tokens,Max. new tokens,max_len", "Avg. tokens,completions/max_length"),
+        (names.is_training_length, "Training steps,ckpt_step,# epochs", "Warmup steps,Steps per second,ckpt"),
+        (names.is_problem_count, "# problems,number_of_questions,Test size", "# tests passed,Total test accuracy"),
+    ],
+)
+def test_names_of_settings_count_by_their_words(check, fitting, others):
+    assert list(filter(check, f"{fitting},{others}".split(","))) == fitting.split(",")
+
+
+@pytest.mark.parametrize("column", ["# shots", "T", "Max tokens", "Training steps", "ckpt"])
+def test_a_column_with_a_setting_must_agree(tmp_path, column):
+    for is_equal in (True, False):
+        rows = [{"method": v, "seed": s, column: 5 if is_equal else len(v), "accuracy": x} for v, s, x in RUNS]
+        assert ("is better" in verdict(write(tmp_path / str(is_equal), {"r.csv": csv(rows)}))) == is_equal
+
+
+@pytest.mark.parametrize("column", ["Training steps", "ckpt"])
+def test_the_untrained_model_may_have_fewer_steps(tmp_path, column):
+    rows = [{"method": v, "seed": s, column: 500, "accuracy": x} for v, s, x in RUNS[3:]]
+    rows.append({"method": "base", "seed": 1, column: 0, "accuracy": 0.3})
+    assert "better" in verdict(write(tmp_path, {"r.csv": csv(rows)}), "base").splitlines()[0]
+
+
+@pytest.mark.parametrize("training_seeds", [[1], [7, 8, 9]])
+def test_the_seed_of_training_comes_before_another_one(tmp_path, training_seeds):
+    rows = [
+        {"method": v, "Train seed": t, "seed": s, "accuracy": x + t / 99} for v, s, x in RUNS for t in training_seeds
+    ]
+    study, _ = read(write(tmp_path, {"r.csv": csv(rows)}))
+    assert {cell.seed for cell in study.cells} == set(training_seeds)
+    assert ("is better" in verdict(tmp_path, axis="seed")) == (len(training_seeds) > 1)
+
+
+def test_seeds_in_names_do_not_overrule_the_seed_of_training(tmp_path):
+    files = {f"{v}-seed{s}.json": {"train_seed": 1, "accuracy": x} for v, s, x in RUNS}
+    (doubt,) = read_and_describe(write(tmp_path / "f", files)).doubts
+    assert "the same train_seed" in doubt.question
+
+
+def shards(folder, first, second):
+    return write(
+        folder,
+        {
+            f"{v}-seed{s}/{name}.jsonl": lines({"id": n, "correct": n < 100 * x} for n in range(start, 100, 2))
+            for v, s, x in RUNS
+            for start, name in enumerate((first, second))
+        },
+    )
+
+
+def test_shards_give_a_draft_and_a_study_file_joins_them(tmp_path):
+    assert "rank0, rank1" in read_and_describe(shards(tmp_path / "a", "rank0", "rank1")).doubts[0].question
+    assert read_and_describe(shards(tmp_path / "b", "rank1", "rank16")).doubts == []
+    text = 'files: "{variant}-seed{seed}/rank*.jsonl"\nproblem: id\nmetrics: {accuracy: correct}\n'
+    study = open_study(write(tmp_path / "a", {"study.yaml": text}))
+    assert study.compare("new", "grpo").effect == pytest.approx(0.12, abs=0.01)
