@@ -14,11 +14,17 @@ from minrl.analysis.claims.verdicts import ClaimFinding
 from minrl.analysis.compare.choosing import ChoiceRule
 from minrl.analysis.compare.comparing import Comparison, OtherSettings, Question, compare_runs
 from minrl.analysis.compare.conditions import Condition, ConditionState
+from minrl.analysis.compare.endpoint_lookup import EndpointLookup
 from minrl.analysis.compare.estimator import ComparisonMethod
+from minrl.analysis.compare.percentage_points import infer_point_size
 from minrl.analysis.compare.request import ComparisonOptions, ComparisonRequest
 from minrl.analysis.compare.unit_differences import UnitDifferences
-from minrl.analysis.measures.endpoints import ENDPOINTS, FINAL_PASS_PREFIX, PASS_PREFIX
+from minrl.analysis.measures.end_scores import END_SCORE_ALIASES
+from minrl.analysis.measures.endpoints import ENDPOINTS, FINAL_PASS_PREFIX, PASS_PREFIX, SHARE
+from minrl.analysis.measures.headlines import choose_headline_endpoints, find_metrics_for_word
 from minrl.analysis.measures.histories import complete_metric_key
+from minrl.analysis.measures.metric_aliases import is_logged
+from minrl.analysis.measures.name_words import is_accuracy_metric, is_benchmark_accuracy
 from minrl.analysis.measures.named_evaluations import find_evaluation_metric
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
@@ -54,7 +60,7 @@ def run_claim_test(
     """The result of one of the claim's tests. gain: the results of the tests on which the claim rests."""
     question = Question(
         *catalogue.list_sides(test),
-        _resolve_named_evaluation(runs, test),
+        _resolve_endpoint(runs, test),
         rules.options,
         _choose_by_first_test(runs, claim),
         catalogue.reference,
@@ -72,17 +78,41 @@ def run_claim_test(
 
 def _choose_by_first_test(runs: Runs, claim: Claim) -> ChoiceRule:
     """The claim's first test chooses best values, as the first ``--metric`` of `minrl compare` does."""
-    first = _resolve_named_evaluation(runs, claim.tests[0])
-    is_known = first.endpoint in ENDPOINTS or first.endpoint in runs.logged
+    first = _resolve_endpoint(runs, claim.tests[0])
+    is_known = first.endpoint in ENDPOINTS or is_logged(first.endpoint, runs.logged)
     return ChoiceRule(first.endpoint if is_known else None, first.budget if first.has_value else XAxis.step)
 
 
-def _resolve_named_evaluation(runs: Runs, test: ComparisonRequest) -> ComparisonRequest:
-    """Replaces the endpoint ``evaluations/NAME`` by its metric."""
+def _resolve_endpoint(runs: Runs, test: ComparisonRequest) -> ComparisonRequest:
+    """Replaces the endpoint ``evaluations/NAME`` by its metric, and a score by the accuracy of another tool."""
+    if test.endpoint in ("score", *END_SCORE_ALIASES) and not runs.are_trials and not is_logged("score", runs.logged):
+        return _use_imported_accuracy(runs, test)
     if not test.endpoint.startswith(f"{EVALUATIONS}/"):
         return test
     key = find_evaluation_metric(test.endpoint.removeprefix(f"{EVALUATIONS}/"), runs)
     return replace(test, endpoint=key or test.endpoint)
+
+
+def _use_imported_accuracy(runs: Runs, test: ComparisonRequest) -> ComparisonRequest:
+    """The test on the held-out metric that ``accuracy`` means in a requirement; unchanged if there is none.
+
+    The test's margin is a share, so it is converted if that metric is in percent. A column ``score`` may have any
+    scale, so it counts only if it is between 0 and 1.
+    """
+    names = find_metrics_for_word("accuracy", runs) or choose_headline_endpoints(runs)
+    if len(names) != 1:
+        return test
+    endpoints = EndpointLookup(runs, test.budget)
+    definition = endpoints.define(names[0])
+    values = endpoints.histories.values(definition)
+    values = values[np.isfinite(values)]
+    parts = definition.parts or (definition.key,)
+    are_accuracies = all(is_accuracy_metric(key) or is_benchmark_accuracy(key) for key in parts)
+    are_scores = all(key.rpartition("/")[2] == "score" for key in parts) and bool(((values >= 0) & (values <= 1)).all())
+    point_size = infer_point_size(definition.key, float(values.max(initial=0.0)))
+    if point_size is None or definition.unit not in ("", SHARE) or not (are_accuracies or are_scores):
+        return test
+    return replace(test, endpoint=names[0], relevant=test.relevant and test.relevant * (100 * point_size))
 
 
 def _check_learning(

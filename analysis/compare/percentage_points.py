@@ -8,7 +8,7 @@ from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE, Endpoint, get_endpoint
 from minrl.analysis.measures.headlines import classify_metric, is_accuracy
-from minrl.analysis.measures.metric_aliases import split_into_word_set
+from minrl.analysis.measures.name_words import is_named_in_percent
 from minrl.analysis.measures.number_format import format_metric_value
 
 
@@ -100,7 +100,7 @@ def _find_point_size(definition: Endpoint, metric: str, values: Iterable[float])
 
 def infer_point_size(metric: str, largest: float) -> float | None:
     """The size of one point of an accuracy without a unit, by its largest value; None if that does not show it."""
-    if largest <= 1 and ("%" in metric or split_into_word_set(metric) & {"pct", "percent"}):
+    if largest <= 1 and is_named_in_percent(metric):
         return None  # small percentages, or shares such as ``accuracy_at_1pct``
     if largest <= 1:
         return 0.01

@@ -26,6 +26,7 @@ from minrl.analysis.measures.evaluation_settings import (
 )
 from minrl.analysis.measures.headlines import classify_metric, infer_better_direction, is_accuracy
 from minrl.analysis.measures.metric_aliases import split_into_word_set
+from minrl.analysis.measures.name_words import is_accuracy_metric, is_benchmark_accuracy, is_named_in_percent
 from minrl.analysis.runs import UNTRAINED_SUFFIX
 from minrl.analysis.runs.evaluations import HEADLINE, read_logged_evaluations
 from minrl.config.measurement import (
@@ -42,6 +43,7 @@ from minrl.core.values import join_truncated
 from minrl.records.planned_results import is_resolved_key
 
 MEASURED_DIFFERENTLY = "measured differently"
+_MIN_UNIT_FACTOR = 20  # scores that differ by this factor may be in different units
 _MAX_PEER_RATIO = 1.25  # a factor between scores of one variant
 
 
@@ -108,7 +110,8 @@ def _find_measure_mismatches(runs: ComparedRuns) -> Iterator[Condition]:
         )
     if rewards := find_reward_mismatch(runs):
         yield make_acceptable_failure(SAME_MEASURE, rewards.reason, rewards.remedy, MEASURED_DIFFERENTLY)
-    if mixed := next(filter(None, (_describe_mixed_units(runs, key) for key in runs.metrics)), None):
+    between_runs = (_describe_mixed_units(runs, key) for key in runs.metrics)
+    if mixed := next(filter(None, between_runs), None) or _describe_mixed_benchmark_units(runs):
         yield make_acceptable_failure(SAME_MEASURE, mixed, "write all in one unit", "other unit")
 
 
@@ -263,14 +266,47 @@ def _is_low_percentage(value: float, peers: Sequence[float]) -> bool:
     return lacks_decimals or not is_near
 
 
+def _read_maxima(runs: ComparedRuns, key: str) -> dict[str, float]:
+    """The largest absolute value of each compared run that has this metric."""
+    largest = np.fmax.reduce(np.abs(runs.histories.logged(key, whole=True).values), axis=1, initial=-1.0)
+    by_run = dict(zip(runs.histories.run_ids, largest.tolist(), strict=True))
+    return {run: by_run[run] for side in runs.sides for run in side if by_run[run] >= 0}
+
+
+def _describe_mixed_benchmark_units(runs: ComparedRuns) -> str | None:
+    """The reason, if a mean seems to add shares to percentages, so that the shares would hardly count.
+
+    Values up to 1 are low percentages if their name says so, or if they have one decimal, as the percentages do.
+    """
+    if runs.has_standard_settings or not runs.endpoint.parts or runs.endpoint.unit:
+        return None
+    maxima = {key: values for key in runs.metrics if (values := list(_read_maxima(runs, key).values()))}
+    in_percent = [key for key, values in maxima.items() if 1 < max(values) <= 100]
+    percentages = [value for key in in_percent for value in maxima[key]]
+    for key, values in maxima.items():
+        if not in_percent or not 0 < max(values) <= 1 or is_named_in_percent(key):
+            continue
+        is_rounded_alike = _have_one_decimal(values) and _have_one_decimal(percentages)
+        is_accuracy_like = is_accuracy_metric(key) or is_benchmark_accuracy(key)
+        if not is_rounded_alike and (is_accuracy_like or max(percentages) >= _MIN_UNIT_FACTOR * max(values)):
+            logged_names = {name: logged for logged, name in runs.histories.runs.declared.names.items()}
+            share, percent = (
+                f"{logged_names.get(name, name)} (up to {max(maxima[name]):.3g})" for name in (key, in_percent[0])
+            )
+            return f"{share} looks like a share, and {percent} like a percentage"
+    return None
+
+
+def _have_one_decimal(values: Sequence[float]) -> bool:
+    return all(round(value, 1) == value for value in values) and any(round(value) != value for value in values)
+
+
 def _describe_mixed_units(runs: ComparedRuns, key: str) -> str | None:
     """The reason, if some runs seem to log shares and others percentages.
 
-    A score other than an accuracy can exceed 1, so its values must differ by a factor of 20.
+    A score other than an accuracy can exceed 1, so its values must differ by `_MIN_UNIT_FACTOR`.
     """
-    largest = np.fmax.reduce(np.abs(runs.histories.logged(key, whole=True).values), axis=1, initial=-1.0)
-    by_run = dict(zip(runs.histories.run_ids, largest.tolist(), strict=True))
-    maxima = {run: by_run[run] for side in runs.sides for run in side if by_run[run] >= 0}
+    maxima = _read_maxima(runs, key)
     share_runs = [run for run, maximum in maxima.items() if 0 < maximum <= 1]
     percent_runs = [run for run, maximum in maxima.items() if 1 < maximum <= 100]
     if (
@@ -284,7 +320,8 @@ def _describe_mixed_units(runs: ComparedRuns, key: str) -> str | None:
         return None
     factor = np.median([maxima[run] for run in percent_runs]) / np.median([maxima[run] for run in share_runs])
     splits_by_side = all(set(share_runs).isdisjoint(side) or set(percent_runs).isdisjoint(side) for side in runs.sides)
-    if factor < (1 if splits_by_side and (runs.endpoint.is_share or is_accuracy(classify_metric(key))) else 20):
+    is_accuracy_like = runs.endpoint.is_share or is_accuracy(classify_metric(key))
+    if factor < (1 if splits_by_side and is_accuracy_like else _MIN_UNIT_FACTOR):
         return None
     ranges = ([f"{maxima[run]:.3g}" for run in side if run in maxima] for side in runs.sides)
     return f"some values look like shares, and others like percentages ({runs.format_by_side(*ranges)})"

@@ -61,6 +61,7 @@ from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_
 from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.statuses import describe_incomplete_cells
+from minrl.analysis.measures.variant_names import list_variants_named
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import list_base_seeds
@@ -142,10 +143,11 @@ def choose_baseline(runs: Runs, requested: str | None = None) -> str:
     if runs.declared.chosen_baseline in present:
         return runs.declared.chosen_baseline
     planned = [entry["variant"] for entry in (runs.plan or EMPTY_PLAN).get("trials", ()) if entry["variant"] in present]
-    controls = []
+    controls, grpo = [], [name for name in runs.variants if normalize_variant_name(name) == DEFAULT_BASELINE]
     if not runs.are_trials:
         controls = sorted(filter(_has_control_name, present), key=lambda name: (len(_split_into_words(name)), name))
-    grpo = [name for name in runs.variants if normalize_variant_name(name) == DEFAULT_BASELINE]
+        trained = [name for name in runs.variants if name != find_untrained_variant(runs)]
+        grpo += list_variants_named(DEFAULT_BASELINE, trained)
     preferred = [*controls, *grpo, find_untrained_variant(runs), runs.declared.baseline, *planned]
     with use_appearance(Appearance()):  # the user's order must not change the baseline
         ordered = [str(name) for name in (*preferred, *map(parse_variant_name, get_series_styles(runs))) if name]

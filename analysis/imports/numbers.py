@@ -16,6 +16,10 @@ from minrl.analysis.runs.stores.history import Floats
 _MISSING_WORDS = frozenset(
     ("", "-", "--", "na", "n/a", "#n/a", "nan", "none", "null", "?", "\N{EN DASH}", "\N{EM DASH}")
 )
+_VERDICTS = {
+    **dict.fromkeys(("1", "yes", "y", "true", "t", "correct", "right", "pass", "passed", "success", *"✓✔✅"), 1.0),
+    **dict.fromkeys(("0", "no", "n", "false", "f", "incorrect", "wrong", "fail", "failed", "failure", *"✗✘❌"), 0.0),
+}
 _DECIMAL_COMMA = re.compile(r"[-+]?\d*,\d+(?:[eE][-+]?\d+)?")
 _THOUSANDS = re.compile(r"[-+]?[1-9]\d{0,2}(?:,\d{3})+(?:\.\d+)?")
 _SPREAD = re.compile(
@@ -54,6 +58,13 @@ def parse_numeric_column(column: pd.Series[Any]) -> Floats | None:
         except TypeError, ValueError:
             return None
     return values
+
+
+def parse_verdicts(column: pd.Series[Any]) -> Floats | None:
+    """Words such as ``yes`` and ``no`` as 1 and 0, with NaN for missing cells; None if there is another cell."""
+    codes, cells = pd.factorize(column)
+    values = [np.nan if is_missing(cell) else _VERDICTS.get(str(cell).strip().lower()) for cell in cells]
+    return None if None in values else np.array([*values, np.nan], np.float64)[codes]
 
 
 def is_number(text: str) -> bool:

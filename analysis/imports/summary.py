@@ -2,10 +2,14 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 from minrl.analysis.imports.groups import group_into_lists
 from minrl.analysis.imports.study import ImportedStudy, StudyCell
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_benchmark_metrics
 from minrl.analysis.measures.headlines import choose_headline_endpoints, is_measured_by
+from minrl.analysis.measures.held_out_names import find_held_out_set
+from minrl.analysis.runs import Runs
 from minrl.analysis.runs.replicates import format_seed_ranges
 from minrl.core.terminal import escape_unprintable
 from minrl.core.text_table import TextTable
@@ -100,30 +104,38 @@ def describe_main_metric(study: ImportedStudy) -> str:
         if key.startswith("accuracy.")
     }
     origin = f"; accuracy is {join_truncated(list(copied), 8)}" if copied else ""
-    if "benchmarks" in metadata:
-        logged_names = {minrl_name: name for name, minrl_name in study.names.items()}
-        first = next(iter(metadata["benchmarks"].values()))
-        example = (
-            "" if (name := logged_names.get(first, first)) in metadata["benchmarks"] else f" (metrics such as {name})"
-        )
-        return f"headline: the mean over {join_truncated(list(metadata['benchmarks']), 8)}{example}{origin}{base}"
-    main_keys = list_main_metric_keys(study)
+    main_keys, benchmarks = find_main_metrics(study)
+    if benchmarks:
+        example = "" if main_keys[0] in benchmarks else f" (metrics such as {main_keys[0]})"
+        return f"headline: the mean over {join_truncated(benchmarks, 8)}{example}{origin}{base}"
     if not any(key.endswith("accuracy") for key in main_keys):
         origin = ""
     return f"headline: {join_truncated(main_keys, 3) or 'none is known to be an accuracy or a reward'}{origin}{base}"
 
 
-def list_main_metric_keys(study: ImportedStudy) -> list[str]:
-    """The metrics of the main result, by the names in the files. Only the last values are needed to choose them."""
-    if parts := study.metadata.get("benchmarks"):
-        logged_names = {minrl_name: name for name, minrl_name in study.names.items()}
-        return [logged_names.get(key, key) for key in parts.values()]
-    last_values = [
-        {key: (steps[-1:], values[-1:]) for key, (steps, values) in cell.run.metrics.items()} for cell in study.cells
-    ]
-    cells = [
-        replace(cell, run=replace(cell.run, metrics=last)) for cell, last in zip(study.cells, last_values, strict=True)
-    ]
-    main_metrics = choose_headline_endpoints(replace(study, cells=cells).runs())
-    logged = dict.fromkeys(key for last in last_values for key in last)
-    return [key for key in logged if is_measured_by(study.names.get(key, key), main_metrics)]
+class MainMetrics(NamedTuple):
+    """The metrics of the main result, by their names in the files. benchmarks: their names, if it is their mean."""
+
+    keys: list[str]
+    benchmarks: list[str]
+
+
+def find_main_metrics(study: ImportedStudy) -> MainMetrics:
+    logged_names = {minrl_name: name for name, minrl_name in study.names.items()}
+    if declared := study.metadata.get("benchmarks"):
+        return MainMetrics([logged_names.get(key, key) for key in declared.values()], list(declared))
+    runs = _keep_last_values(study)
+    if (headline := choose_headline_endpoints(runs)) == [BENCHMARK_MEAN]:
+        by_set = {name: logged_names.get(key, key) for name, key in find_benchmark_metrics(runs).items()}
+        return MainMetrics(list(by_set.values()), [find_held_out_set(key) or name for name, key in by_set.items()])
+    logged = dict.fromkeys(key for cell in study.cells for key in cell.run.metrics)
+    return MainMetrics([key for key in logged if is_measured_by(study.names.get(key, key), headline)], [])
+
+
+def _keep_last_values(study: ImportedStudy) -> Runs:
+    """The runs with only the last value of each metric, which is enough to choose the main result."""
+    cells = []
+    for cell in study.cells:
+        last = {key: (steps[-1:], values[-1:]) for key, (steps, values) in cell.run.metrics.items()}
+        cells.append(replace(cell, run=replace(cell.run, metrics=last)))
+    return replace(study, cells=cells).runs()

@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from functools import lru_cache
 
 from minrl.analysis.measures.headlines import MetricCategory, classify_metric
+from minrl.analysis.measures.metric_aliases import split_into_word_set
 
 WORD_START, WORD_END = r"(?<![^\W_])", r"(?![^\W_])"  # of a word in a name, in which _ is a separator
 VARIANT_COLUMNS = ("variant", "algorithm", "algo", "method", "loss_type", "adv_estimator", "advantage_estimator")
@@ -44,6 +45,12 @@ SETTING_NAME = re.compile(
     r"(^|[./])(lr|learning_rate|beta|epsilon|temperature|top_p|num_generations|weight_decay|\w*batch_size|\w*_coef\w*"
     r"|(?<!/)max_\w+|num_\w*epochs|\w*seed|lambda|alpha|group_size|lora_\w+)$"
     r"|^(\w*config\w*|cfg|args|params|parameters|hparams|hyperparam\w*|settings|meta|metadata)[./]",
+    re.IGNORECASE,
+)
+# What may stand next to a benchmark's name, if the column is the accuracy of one response: ``5-shot``, ``avg@32``.
+_ONE_TRY_WORDS = re.compile(
+    WORD_START + r"((\d+|zero|one|few)[-_ ]?shots?|(avg|average|mean)[-_ ]?(@|at)[-_ ]?\d+|pass[-_ ]?(@|at)?[-_ ]?1"
+    r"|acc|accuracy|em|exact[-_ ]?match|cot|greedy|eval|test|val|pct|percent)" + WORD_END,
     re.IGNORECASE,
 )
 # A hash or a UUID, whose letters may spell ``acc`` by chance.
@@ -101,6 +108,27 @@ def is_result_metric(name: str) -> bool:
 
 def is_accuracy_metric(name: str) -> bool:
     return get_metric_priority(name) <= MetricCategory.held_out_accuracy
+
+
+def is_named_in_percent(name: str) -> bool:
+    return "%" in name or bool(split_into_word_set(name) & {"pct", "percent"})
+
+
+def split_benchmark_name(name: str) -> tuple[str, str] | None:
+    """The well-known benchmark in a name such as ``eval/aime24/pass@1``, and the rest; None if it has none."""
+    if (match := BENCHMARK_NAME.search(name)) is None:
+        return None
+    return match[0], re.sub(r"^[\W_]+|[\W_]+$", "", name[: match.start()] + name[match.end() :])
+
+
+def is_one_try_accuracy(metric: str) -> bool:
+    """Whether a benchmark's metric is the accuracy of one response: ``acc``, ``avg@32``, ``5-shot``, or no name."""
+    return not re.search(r"[^\W_]", _ONE_TRY_WORDS.sub("", metric))
+
+
+def is_benchmark_accuracy(name: str) -> bool:
+    """Whether it is a benchmark's name, perhaps with how it was evaluated: ``GSM8K (5-shot)``."""
+    return (parts := split_benchmark_name(name)) is not None and is_one_try_accuracy(parts[1])
 
 
 @lru_cache(10_000)

@@ -23,6 +23,12 @@ def strip_shared_words(name: str, shared: Collection[str]) -> str:
     return " ".join(word for word in list_non_generic_words(name) if word not in shared)
 
 
+def list_variants_named(word: str, variants: Collection[str]) -> list[str]:
+    """The variants that have this word, and otherwise only shared ones: ``Qwen-GRPO`` next to ``Qwen-DAPO``."""
+    shared = find_shared_words(variants) - {word}
+    return [name for name in variants if set(list_non_generic_words(name)) - shared == {word}]
+
+
 def sanitize_label(name: str) -> str:
     """The name as it is written, with accents in one form (NFC) and control characters escaped."""
     return escape_unprintable(unicodedata.normalize("NFC", name).strip()) or "unnamed"

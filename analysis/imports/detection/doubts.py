@@ -1,5 +1,6 @@
 """Collects the open questions about a reading, each of which makes the study a draft."""
 
+import re
 from collections.abc import Iterator, Sequence
 
 import numpy as np
@@ -13,16 +14,21 @@ from minrl.analysis.imports.groups import common_prefix_length, group_into_lists
 from minrl.analysis.imports.pieces import ImportDoubt
 from minrl.analysis.imports.scores import equal_up_to_rounding
 from minrl.analysis.imports.study import ImportedStudy, StudyCell
-from minrl.analysis.imports.summary import list_main_metric_keys
+from minrl.analysis.imports.summary import find_main_metrics
 from minrl.analysis.measures.headlines import may_be_same_result
 from minrl.analysis.measures.name_words import (
     HELD_OUT_WORDS,
     has_word,
+    is_accuracy_metric,
+    is_benchmark_accuracy,
     is_method_name,
     is_result_metric,
+    split_benchmark_name,
 )
 from minrl.analysis.runs.read_options import ReadOptions
 from minrl.core.values import join_truncated
+
+_AVERAGE = re.compile(r"(avg|average|mean)\W*", re.IGNORECASE)  # a column that sums up others
 
 
 def collect_detection_doubts(
@@ -123,9 +129,8 @@ def _check_main_metric(study: ImportedStudy, main: FileFamily) -> Iterator[Impor
     variants_by_key = group_into_sets((key, cell.variant) for cell in study.cells for key in cell.run.metrics)
     if len(variants_by_key) < 2:
         return
-    keys = list_main_metric_keys(study)
-    has_benchmarks = "benchmarks" in study.metadata
-    if not has_benchmarks and not any(is_result_metric(study.names.get(key, key)) for key in keys):
+    keys, benchmarks = find_main_metrics(study)
+    if not benchmarks and not any(is_result_metric(study.names.get(key, key)) for key in keys):
         question = f"none of {join_truncated(list(variants_by_key), 4)} is known as an accuracy or a reward."
         yield ImportDoubt(f"{question} Which --metric is the result?", is_of_headline=True)
         return
@@ -137,7 +142,11 @@ def _check_main_metric(study: ImportedStudy, main: FileFamily) -> Iterator[Impor
     if lacking := variants - variants_by_name[study.names.get(rarest, rarest)]:
         question = f"only {len(variants - lacking)} of {len(variants)} variants have {rarest}."
         yield ImportDoubt(f"{question} Is another --metric the result?", tuple(sorted(lacking)), is_of_headline=True)
-    if main.parts[0].kind not in GENERIC_KINDS or has_benchmarks:  # a format defines its metrics
+    if main.parts[0].kind not in GENERIC_KINDS:  # a format defines its metrics
+        return
+    common = [key for key, key_variants in variants_by_key.items() if 2 * len(key_variants) > len(variants)]
+    yield from _check_left_out_benchmarks(study, keys, common)
+    if benchmarks:
         return
     for other in variants_by_key:
         if may_be_same_result(keys[0], other) and _final_values_differ(study, keys[0], other):
@@ -147,6 +156,32 @@ def _check_main_metric(study: ImportedStudy, main: FileFamily) -> Iterator[Impor
             question = f"is {keys[0]} the result, or {other}? Name one with --metric."
             yield ImportDoubt(question, is_of_headline=True, ambiguous=ambiguous)
             return
+
+
+def _check_left_out_benchmarks(
+    study: ImportedStudy, main_keys: Sequence[str], common: Sequence[str]
+) -> Iterator[ImportDoubt]:
+    """Asks if the main result has only some of the benchmarks. common: the metrics that most variants have."""
+    benchmarks = {key: parts[0].lower() for key in (*main_keys, *common) if (parts := split_benchmark_name(key))}
+    if not benchmarks.keys() >= set(main_keys):
+        return
+    covered, listed = {benchmarks[key] for key in main_keys}, join_truncated(main_keys, 3)
+    results = (key for key in benchmarks if is_benchmark_accuracy(key) or is_accuracy_metric(key))
+    if left_out := [key for key in results if benchmarks[key] not in covered]:
+        problem = f"the main result has {listed}, but not {join_truncated(left_out, 3)}"
+    elif averages := [key for key in common if _AVERAGE.fullmatch(key) and not _is_mean_of(study, key, main_keys)]:
+        problem = f"the main result has {listed}, but {averages[0]} is the mean of other columns"
+    else:
+        return
+    yield ImportDoubt(f"{problem}. Which --metric is the result?", is_of_headline=True, ambiguous=("accuracy",))
+
+
+def _is_mean_of(study: ImportedStudy, average: str, parts: Sequence[str]) -> bool:
+    """Whether each run ends with the mean of `parts` in `average`, up to the rounding to whole points."""
+    metrics = [cell.run.metrics for cell in study.cells if {average, *parts} <= cell.run.metrics.keys()]
+    stated = np.array([run[average][1][-1] for run in metrics])
+    means = np.array([np.mean([run[key][1][-1] for key in parts]) for run in metrics])
+    return not (np.abs(stated - means) > (1 if (means > 1).any() else 0.01)).any()
 
 
 def _final_values_differ(study: ImportedStudy, first: str, second: str) -> bool:

@@ -42,6 +42,7 @@ _REPEAT_COLUMNS = ("run", "rep", "repeat", "replicate", "repetition", "trial", "
 _COUNTER_COLUMNS = ("steps", "iter", "update", "checkpoint", "ckpt", "epoch")  # steps, if they rise within a run
 _SPLIT_COLUMNS = ("split", "type", "phase", "mode", "stage", "event", "kind", "subset", "set")
 _BENCHMARK_COLUMNS = ("benchmark", "dataset", "task", "data_source", "eval_set", "test_set", "bench", "dataset_name")
+_GRADE_COLUMNS = ("result", "grade", "verdict", "outcome", "judgement", "judgment")
 _NO_METRIC_COLUMNS = {
     *SEED_COLUMNS, *VARIANT_COLUMNS, *RUN_NAME_COLUMNS, *STEP_COLUMNS, *BOOKKEEPING_COLUMNS, "epoch", "id",
     "checkpoint",
@@ -114,6 +115,7 @@ def infer_column_roles(frame: SourceFrame, options: ReadOptions, is_log: bool = 
     _merge_copies_of_problems(frame, roles)
     roles.metrics = _select_metric_columns(frame, roles, options, is_log)
     _drop_ambiguous_number_columns(frame, roles, options)
+    _ask_about_graded_words(frame, roles, options)
     roles.axes += _find_separating_columns(frame, roles)
     roles.metrics = [name for name in roles.metrics if name not in roles.axes]
     return roles
@@ -280,6 +282,20 @@ def _drop_ambiguous_number_columns(frame: SourceFrame, roles: ColumnRoles, optio
             raise ConfigError(f"{frame.describe_first_non_number(name)}: write the numbers like 6000 or 6.5")
         roles.metrics.remove(name)
         roles.notes.append(f"left out the column {name}, which may have thousands separators")
+
+
+def _ask_about_graded_words(frame: SourceFrame, roles: ColumnRoles, options: ReadOptions) -> None:
+    """Asks if the result of each problem may be a word, so that a number such as its level would take its place."""
+    if not roles.has_problems or options.metrics or any(map(is_result_metric, roles.metrics)):
+        return
+    for name in frame.names:
+        is_graded = is_result_metric(name) or normalize_column_name(name) in _GRADE_COLUMNS
+        if is_graded and name not in (*roles.used, *roles.metrics) and frame.has_values(name):
+            roles.questions.append(
+                f"the column {name} has words, and no numbers. Is it the result? Give its words numbers with `rename` "
+                "in a study file, or name another --metric."
+            )
+            return
 
 
 def _compute_row_keys(frame: SourceFrame, roles: ColumnRoles, extra_columns: Sequence[str] = ()) -> Ints:

@@ -10,7 +10,13 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.imports.groups import TextColumn, compute_group_ids, group_into_lists
-from minrl.analysis.imports.numbers import is_missing, is_number, may_have_thousands_separator, parse_numeric_column
+from minrl.analysis.imports.numbers import (
+    is_missing,
+    is_number,
+    may_have_thousands_separator,
+    parse_numeric_column,
+    parse_verdicts,
+)
 from minrl.analysis.measures.name_words import FINAL_WORDS, VARIANT_COLUMNS, is_metric_name
 from minrl.analysis.runs.stores.history import Floats, Ints
 from minrl.core.errors import ConfigError
@@ -20,6 +26,11 @@ from minrl.core.values import join_truncated
 ATTEMPT = "attempt"  # in place of a column: how often the step counter has started again
 MAX_LISTED_COLUMNS = 12
 _INTEGER_WITH_DECIMALS = re.compile(r"\d+\.0+")  # ``3.0``: spreadsheets write seeds like this
+# In other columns, such as ``keep_all_correct``, yes and no are the values of a setting.
+_VERDICT_COLUMN = re.compile(
+    r"((is|was|answer|final|exact|judge|eval|test)_?)*(correct|correctness|pass|passed|success|solved|match|matched"
+    r"|em|acc|accuracy|score)\W*"
+)
 _STEP = re.compile(r"(?:.*(?:step|checkpoint|ckpt|iter)[-_ =]?)?(\d{1,15})", re.IGNORECASE)
 
 
@@ -63,7 +74,9 @@ class SourceFrame:
     def parse_numbers(self, name: str) -> Floats | None:
         """The column as numbers, with NaN for missing values; None if a cell is not a number."""
         if name not in self._numbers:
-            self._numbers[name] = parse_numeric_column(self.table[name])
+            values = parse_numeric_column(self.table[name])
+            has_words = values is None and _VERDICT_COLUMN.fullmatch(normalize_column_name(name))
+            self._numbers[name] = parse_verdicts(self.table[name]) if has_words else values
         return self._numbers[name]
 
     def holds_numbers(self, name: str) -> bool:

@@ -9,7 +9,7 @@ import numpy as np
 
 from minrl.analysis.imports import LoggedRun
 from minrl.analysis.imports.finishing import JoinedRun
-from minrl.analysis.imports.groups import group_into_sets
+from minrl.analysis.imports.groups import group_into_lists, group_into_sets
 from minrl.analysis.imports.metric_names import (
     list_metric_name_warnings,
     list_post_filter_results,
@@ -28,8 +28,10 @@ from minrl.analysis.measures.name_words import (
     has_word,
     is_accuracy_metric,
     is_method_name,
+    is_one_try_accuracy,
     is_result_metric,
     join_with_slashes,
+    split_benchmark_name,
 )
 from minrl.analysis.measures.variant_names import find_shared_words, strip_shared_words
 from minrl.core import keys
@@ -217,7 +219,8 @@ def _map_metrics_and_benchmarks(
         if _is_accuracy(runs, key, measured[key][1]) and minrl_name not in (*logged, *names.values()):
             names[key] = minrl_name
     if not any(_MINRL_ACCURACY.fullmatch(names.get(key, key)) for key in logged):
-        main_keys = main_keys or _pick_metric_per_benchmark(_split_benchmark_from_keys(logged), counts, False)
+        in_names = {key: parts for key in logged if (parts := split_benchmark_name(key))}
+        main_keys = main_keys or _pick_metric_per_benchmark(in_names, counts, False)
         accuracies = [key for key in logged if _is_accuracy(runs, key, key)]
         if accuracies and not main_keys:
             names[max(accuracies, key=counts.__getitem__)] = keys.val_key(keys.VAL_ALL, keys.average_at(1))
@@ -230,19 +233,10 @@ def _variants_share_metrics(cells: Sequence[StudyCell], metrics: Collection[str]
     return len({cell.variant for cell in cells if cell.run.metrics.keys() >= set(metrics)}) > 1
 
 
-def _split_benchmark_from_keys(logged: Sequence[str]) -> dict[str, tuple[str, str]]:
-    """Benchmark and metric of columns such as ``GSM8K`` or ``eval/aime24/pass@1``."""
-    matches = {key: match for key in logged if (match := BENCHMARK_NAME.search(key))}
-    return {
-        key: (match[0], re.sub(r"^[\W_]+|[\W_]+$", "", key[: match.start()] + key[match.end() :]))
-        for key, match in matches.items()
-    }
-
-
 def _pick_metric_per_benchmark(
     measured: Mapping[str, tuple[str, str]], counts: Mapping[str, int], is_named: bool
 ) -> dict[str, str]:
-    """For each benchmark, the key of the best metric that several benchmarks have.
+    """For each benchmark, the key of the best metric that several benchmarks have, or of an accuracy like it.
 
     counts: the number of variants with each key. A benchmark needs more than half as many as the most common one.
     is_named: a column or file has named the benchmarks, so a single unknown metric is accepted, too.
@@ -266,7 +260,22 @@ def _pick_metric_per_benchmark(
     is_main = shared_metrics and (
         sort_key(shared_metrics[0])[0] != MetricCategory.unknown or (is_named and len(shared_metrics) == 1)
     )
-    return by_metric[shared_metrics[0]] if is_main else {}
+    main_keys = by_metric[shared_metrics[0]] if is_main else {}
+    if is_main and not is_one_try_accuracy(shared_metrics[0]):
+        return main_keys
+    return _add_other_accuracies(main_keys, measured, counts)
+
+
+def _add_other_accuracies(
+    main_keys: Mapping[str, str], measured: Mapping[str, tuple[str, str]], counts: Mapping[str, int]
+) -> dict[str, str]:
+    """Adds each benchmark that has one accuracy under another name, such as ``avg@32`` next to ``pass@1``."""
+    accuracies = {key: benchmark for key, (benchmark, metric) in measured.items() if is_one_try_accuracy(metric)}
+    max_variants = max((counts[key] for key in main_keys.values() or accuracies), default=0)
+    by_benchmark = group_into_lists((name, key) for key, name in accuracies.items() if 2 * counts[key] > max_variants)
+    covered = set(map(str.lower, main_keys))
+    added = {name: found[0] for name, found in by_benchmark.items() if len(found) == 1 and name.lower() not in covered}
+    return {**main_keys, **added} if len(covered | set(map(str.lower, added))) > 1 else {}
 
 
 def _is_accuracy(runs: Sequence[LoggedRun], key: str, metric: str) -> bool:

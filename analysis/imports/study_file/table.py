@@ -11,7 +11,7 @@ import pandas as pd
 
 from minrl.analysis.imports.formats.sheet import format_relative_path
 from minrl.analysis.imports.groups import Mask, TextColumn, compute_group_ids, group_into_lists
-from minrl.analysis.imports.numbers import parse_numeric_column, parse_seed, strip_spread
+from minrl.analysis.imports.numbers import parse_numeric_column, parse_seed, parse_verdicts, strip_spread
 from minrl.analysis.imports.study_file.description import Assignment
 from minrl.analysis.imports.study_file.templates import compile_template, fill_template, list_placeholders
 from minrl.analysis.runs.stores.history import Floats, Ints
@@ -215,7 +215,8 @@ class StudyFileRows:
             [strip_spread(cells.texts[code]).removesuffix(suffix) if code >= 0 else None for code in used_codes],
             dtype=object,
         )
-        if (values := parse_numeric_column(texts)) is None:
+        values = parse_numeric_column(texts)
+        if values is None and (is_percent or (values := parse_verdicts(texts)) is None):
             invalid_code = used_codes[
                 next(
                     (

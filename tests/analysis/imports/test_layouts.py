@@ -348,7 +348,6 @@ UNCLEAR = [
     "checkpoints in names",
     "numbered checkpoints",
     "scores for each id",
-    "verdicts in words",
     "a summary line below the problems",
     "shards",
     "steps as keys",
@@ -370,7 +369,6 @@ UNCLEAR = [
 REJECTED = {
     "usual seeds as keys": "numbers as keys",
     "steps as keys": "numbers as keys",
-    "verdicts in words": "no logged runs",
     "a printed result": "no logged runs",
     "a table for each benchmark": "no column of numbers",
     "comments in cells": "no column of numbers",
