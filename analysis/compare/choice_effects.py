@@ -37,7 +37,8 @@ def allow_for_choices(
         notes = list_choice_notes(choices, trained, selection.variants, runs.display_names)
         values = replace(values, remarks=(*values.remarks, *notes))
     if has_value_per_side and (stored := [name for name in selection.variants if name in runs.declared.luck]):
-        text = f"{' and '.join(stored)} was the best of several values, so the luck in this choice is subtracted"
+        names = " and ".join(runs.display_names.name_variants(stored))
+        text = f"{names} was the best of several values, so the luck in this choice is subtracted"
         values = _add_stored_luck(values, runs, selection, request.endpoint, request.share)
         values = replace(
             values, remarks=(*values.remarks, ComparisonNote(NoteKind.best_values, stored, text, "baseline"))

@@ -33,35 +33,37 @@ def note_step_differences(
 ) -> tuple[ComparisonNote, ...]:
     """A remark if the runs have different numbers of steps, or were evaluated at different intervals."""
 
-    def make_note(label: str, text: str) -> tuple[ComparisonNote]:
-        return (ComparisonNote(NoteKind.steps, compared.selection.variants, text, label),)
+    def make_note(label: str, text: str, advice: str = "") -> tuple[ComparisonNote]:
+        return (ComparisonNote(NoteKind.steps, compared.selection.variants, text, label, advice),)
 
     if until is not None and until == compared.histories.runs.until:
-        return make_note(f"compared up to step {until}", _explain_earlier_end(compared.histories.runs, until))
+        return make_note(f"compared up to step {until}", *_explain_earlier_end(compared.histories.runs, until))
     if until is not None:
         return make_note(f"compared up to step {until}", "the last step at which all complete runs can be compared")
+    name_variant = compared.histories.runs.display_names.name_variant
     lengths = {
         name: sorted({run.length for run in trained if run.variant == name}) for name in compared.selection.variants
     }
     lengths = {name: steps for name, steps in lengths.items() if steps}
     if len(set(map(tuple, lengths.values()))) > 1:
-        name_variant = compared.histories.runs.display_names.name_variant
         listing = ", ".join(f"{name_variant(label)} {' or '.join(map(str, steps))}" for label, steps in lengths.items())
         return make_note("compared after different numbers of steps", listing)
     denser = {run.variant for run in trained if run.run_id in measured and measured[str(run.run_id)].omitted}
     if denser and denser < set(lengths):
         return make_note(
-            "compared at the steps that both have", f"{' and '.join(sorted(denser))} was evaluated more often"
+            "compared at the steps that both have",
+            f"{' and '.join(map(name_variant, sorted(denser)))} was evaluated more often",
         )
     return ()
 
 
-def _explain_earlier_end(runs: Runs, step: int) -> str:
+def _explain_earlier_end(runs: Runs, step: int) -> tuple[str, str]:
+    """The reason, and any advice."""
     planned = (trial for part in runs.pooled_from or (runs,) for trial in (part.plan or EMPTY_PLAN).get("trials", ()))
     lengths = {trial["steps"] for trial in planned}
     if step in lengths and max(lengths) > step:
-        return f"the longest common end; `--until {max(lengths)}` uses each variant's last end"
-    return "the trials had ended there before they trained on"
+        return "the longest common end", f"`--until {max(lengths)}` uses each variant's last end"
+    return "the trials had ended there before they trained on", ""
 
 
 def check_interpolation(
@@ -97,10 +99,8 @@ def _advise_more_evaluations(compared: ComparedSides, end_steps: Mapping[str, fl
     variant_by_run = {str(run.run_id): run.variant for run in compared.selection.runs}
     earliest_run = min(end_steps, key=end_steps.__getitem__)
     step, spent = end_steps[earliest_run], compared.request.compared_at.label
-    reason = (
-        f"{variant_by_run[earliest_run]} reaches the shared budget of {spent} at step {step:.0f}, "
-        "and has too few evaluations up to there"
-    )
+    name = compared.histories.runs.display_names.name_variant(variant_by_run[earliest_run])
+    reason = f"{name} reaches the shared budget of {spent} at step {step:.0f}, and has too few evaluations up to there"
     every = max(1, int(step / 4))
     variants = sorted({variant_by_run[run] for run in end_steps})
     if every > MAX_EVALUATION_GAP * step:

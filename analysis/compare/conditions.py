@@ -20,6 +20,7 @@ from minrl.analysis.measures.histories import STEP_TOLERANCE
 from minrl.analysis.measures.metric_aliases import split_into_word_set
 from minrl.analysis.measures.name_words import BASELINE_WORDS, FINAL_WORDS, UNTRAINED_WORDS, is_method_name
 from minrl.analysis.runs import UNTRAINED_SUFFIX, drafts
+from minrl.analysis.runs.contents import is_standard_setting
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.statistics.means import MIN_UNITS
@@ -129,7 +130,7 @@ def check_not_draft(runs: ComparedRuns, names_metric: bool) -> list[Condition]:
 
 def check_same_steps(runs: ComparedRuns) -> Condition:
     """Checks that the values are from the same steps, unless a sweep file has planned different lengths."""
-    if runs.are_planned and len(set(runs.histories.length)) > 1 and not runs.histories.sets_own_length.any():
+    if runs.are_planned and len(set(runs.histories.length)) > 1 and _has_planned_lengths(runs):
         return Condition(SAME_STEPS)
     steps = {
         run: measurement.steps for run, measurement in runs.measurements.items() if not run.endswith(UNTRAINED_SUFFIX)
@@ -154,6 +155,20 @@ def check_same_steps(runs: ComparedRuns) -> Condition:
             return make_acceptable_failure(SAME_STEPS, reason, "train all equally long", "other steps")
         return Condition(SAME_STEPS, ConditionState.unknown, "the files have no steps", is_unrecorded=True)
     return Condition(SAME_STEPS)
+
+
+def _has_planned_lengths(runs: ComparedRuns) -> bool:
+    """Whether settings give the different lengths. For a custom trainer, a value such as ``max_steps`` must differ."""
+    if not runs.histories.sets_own_length.any():
+        return True
+    pool = runs.histories.runs
+    for name in map(str, pool.runs.columns):
+        if not is_standard_setting(name) and is_training_length(name.rpartition(".")[2].removeprefix("max_")):
+            by_run = dict(zip(pool.read_column("run_id"), pool.read_column(name), strict=True))
+            of, against = ({by_run[run] for run in side} for side in runs.sides)
+            if of != against:
+                return True
+    return False
 
 
 def _format_step_range(steps: Iterable[float]) -> str:

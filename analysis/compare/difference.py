@@ -493,6 +493,8 @@ def _collect_notes(variants: Sequence[str], values: UnitDifferences) -> tuple[Co
     """The notes on the runs, and why there is no test or no comparison."""
     notes = values.notes
     if values.failure is not None:
+        if not values.failure.keeps_numbers:  # they were not compared at any step
+            notes = tuple(note for note in notes if note.kind is not NoteKind.steps)
         return (ComparisonNote(NoteKind.not_tested, variants, str(values.failure), "not tested"), *notes)
     if not notes and values.missing is not None:
         return (ComparisonNote(NoteKind.not_compared, variants, values.missing, "not compared"),)

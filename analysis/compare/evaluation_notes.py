@@ -17,7 +17,8 @@ def note_evaluation(runs: ComparedRuns, endpoint: str, compared_ids: Sequence[st
         yield ComparisonNote(NoteKind.evaluation, runs.all_variants, text, "evaluated again with other settings")
     trained_ids = [run for run in compared_ids if not run.endswith(UNTRAINED_SUFFIX)]
     if runs.has_standard_settings and (
-        reason := EndScoreResolver(runs.histories).explain_fallback(endpoint, trained_ids)
+        fallback := EndScoreResolver(runs.histories).explain_fallback(endpoint, trained_ids)
     ):
         label = "compared during training" if endpoint == "score" else "compared in the last weights"
-        yield ComparisonNote(NoteKind.evaluation, runs.all_variants, reason, label)
+        reason, advice = fallback
+        yield ComparisonNote(NoteKind.evaluation, runs.all_variants, reason, label, advice)

@@ -38,6 +38,7 @@ class NoteKind(StrEnum):
 
 
 RUN_NOTE_KINDS = (NoteKind.left_out, NoteKind.not_complete, NoteKind.collapsed)  # rows of tables have marks for these
+STUDY_NOTE_KINDS = (NoteKind.cost, NoteKind.best_values, NoteKind.removed_values, NoteKind.edge)  # of no one endpoint
 NO_TEST_NOTE_KINDS = (NoteKind.not_compared, NoteKind.not_tested)  # these repeat `PairedDifference.untested`
 
 
@@ -46,23 +47,31 @@ class ComparisonNote(str):
 
     variants: those that it is about. label: notes with the same one can share a line.
     A note without a label is a clause that begins with the name of a variant.
+    fact, advice: the two parts of `text`. Commands and options belong into the advice, which a paper leaves out.
     """
 
     kind: NoteKind
     variants: tuple[str, ...]
     text: str
     label: str
+    fact: str
+    advice: str
 
-    def __new__(cls, kind: NoteKind, variants: Iterable[str], text: str, label: str = "") -> ComparisonNote:
+    def __new__(
+        cls, kind: NoteKind, variants: Iterable[str], fact: str, label: str = "", advice: str = ""
+    ) -> ComparisonNote:
+        text = f"{fact}; {advice}" if advice else fact
         note = super().__new__(cls, f"{label}: {text}" if label else text)
         note.kind = kind
         note.variants = tuple(variants)
         note.text = text
         note.label = label
+        note.fact = fact
+        note.advice = advice
         return note
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return ComparisonNote, (self.kind, self.variants, self.text, self.label)
+        return ComparisonNote, (self.kind, self.variants, self.fact, self.label, self.advice)
 
     @property
     def capitalized(self) -> str:

@@ -6,7 +6,7 @@ Each estimate lists all runs that it was given, and a view shows this next to th
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from minrl.analysis.compare.notes import ComparisonNote, NoteKind
+from minrl.analysis.compare.notes import STUDY_NOTE_KINDS, ComparisonNote, NoteKind
 from minrl.analysis.measures.collapses import Collapse
 from minrl.analysis.measures.statuses import PENDING_STATUSES, CompletionStatus, format_status_counts
 from minrl.analysis.runs import UNTRAINED_SUFFIX
@@ -251,7 +251,7 @@ def merge_endpoint_notes(by_endpoint: Mapping[str, Iterable[ComparisonNote]]) ->
     for note, endpoints in endpoints_by_note.items():
         suffix = (
             ""
-            if len(endpoints) == len(by_endpoint) or note.kind is NoteKind.cost
+            if len(endpoints) == len(by_endpoint) or note.kind in STUDY_NOTE_KINDS
             else f" in {join_with_conjunction(endpoints)}"
         )
         groups.setdefault((note.kind, note.label or note.text, suffix), []).append(note)

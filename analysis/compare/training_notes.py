@@ -30,7 +30,7 @@ _TRAINING_METRICS = (
     HELD_OUT_PREFIX,
     FINAL_PREFIX,
 )
-EQUAL_TOKENS_ADVICE = "; also compare at equal tokens, with --budget generated_tokens"
+_EQUAL_TOKENS_ADVICE = "also compare at equal tokens, with --budget generated_tokens"
 _MIN_DISTINCT_VALUES = 5  # different values
 
 
@@ -38,8 +38,8 @@ def build_training_notes(runs: ComparedRuns, budget: XAxis) -> Iterator[Comparis
     """The notes for both sides. Extra data favours a variant at equal steps, so they then suggest equal tokens."""
     for name, variants, side in zip(runs.names, runs.variants, runs.sides, strict=True):
         if changes := list(_describe_data_changes(runs, side)):
-            advice = EQUAL_TOKENS_ADVICE if budget is XAxis.step else ""
-            yield ComparisonNote(NoteKind.other_data, variants, f"{name} {' and '.join(changes)}{advice}")
+            advice = _EQUAL_TOKENS_ADVICE if budget is XAxis.step else ""
+            yield ComparisonNote(NoteKind.other_data, variants, f"{name} {' and '.join(changes)}", advice=advice)
         if starts := _list_fork_origins(runs, side):
             text = (
                 f"{name} continues {join_truncated(starts, 3)} of the same seed, so these runs are not independent of "

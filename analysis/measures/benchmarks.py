@@ -1,12 +1,17 @@
 """Finds the benchmarks of a study and its base model, and adds the mean over the benchmarks as a metric."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 import numpy as np
 import pandas as pd
 
 from minrl.analysis.measures.endpoints import SHARE, Endpoint, get_endpoint, late_mean
-from minrl.analysis.measures.outcomes import find_end_accuracy_keys, find_held_out_keys
+from minrl.analysis.measures.outcomes import (
+    compute_late_means,
+    find_command_evaluation_keys,
+    find_end_accuracy_keys,
+    find_held_out_keys,
+)
 from minrl.analysis.runs import Runs
 from minrl.core import keys
 from minrl.core.run_score import Measure
@@ -19,20 +24,34 @@ MEAN_NAME = "mean"  # its name in tables and options
 def find_benchmark_metrics(runs: Runs) -> dict[str, str]:
     """The metric of each benchmark, by its name. Empty unless there are at least two.
 
-    The files may declare them. Otherwise they are the held-out sets, without "all" and the levels of difficulty.
+    The files may declare them. Otherwise they are the held-out sets, without "all" and the levels of difficulty. If a
+    custom trainer has no curves of these, they are the sets of its final evaluation.
     """
     metric_by_name = {name: key for name, key in runs.declared.benchmarks.items() if key in runs.logged}
     set_names = {key.split("/")[1] for key in runs.logged if key.startswith("val/")}
     if not metric_by_name and sum(map(_is_benchmark, set_names)) > 1:
         metric_by_name = {name: key for name, (key, _) in find_held_out_keys(runs).items() if _is_benchmark(name)}
         metric_by_name = {name: key for name, key in metric_by_name.items() if key not in runs.declared.minor}
+    if not metric_by_name:
+        metric_by_name = {name: key for name, key in find_command_evaluation_keys(runs).items() if _is_benchmark(name)}
     return metric_by_name if len(metric_by_name) > 1 else {}
 
 
 def is_mean_of_sets(runs: Runs, run_id: str | None = None) -> bool:
     """Whether each held-out set has the same weight in the overall accuracy of this run, or of all runs."""
+    if by_set := find_command_evaluation_keys(runs):
+        return _is_overall_mean(runs, by_set)
     table = runs.runs if run_id is None else runs.runs[runs.runs["run_id"] == run_id]
     return MEAN_OF_SETS in table and all(str(value).lower() == "true" for value in table[MEAN_OF_SETS])
+
+
+def _is_overall_mean(runs: Runs, by_set: Mapping[str, str]) -> bool:
+    """No setting says how the results of a command were summed up, but the values show it."""
+    values = {name: compute_late_means(runs, key).to_numpy() for name, key in by_set.items()}
+    overall = values.pop(keys.VAL_ALL, None)
+    if overall is None or len(values) < 2:
+        return False
+    return np.allclose(np.mean(list(values.values()), axis=0), overall, equal_nan=True)
 
 
 def find_final_benchmark_metrics(runs: Runs) -> dict[str, str]:

@@ -6,7 +6,7 @@ from typing import Any
 
 import numpy as np
 
-from minrl.analysis.measures.endpoints import AVERAGED_PREFIX, FINAL_PREFIX, Endpoint
+from minrl.analysis.measures.endpoints import AVERAGED_PREFIX, FINAL_PREFIX, HELD_OUT_PREFIX, Endpoint
 from minrl.analysis.measures.histories import RunHistories
 from minrl.core import keys
 from minrl.core.run_score import Measure
@@ -47,19 +47,25 @@ class EndScoreResolver:
         `END_SCORE` is final_score if all of these runs were evaluated after training on equally many problems, and
         otherwise score. `STEADY_SCORE` is averaged_score if they also averaged their weights in the same way, and
         otherwise as `END_SCORE`. The choice depends only on what was measured, never on the values.
+
+        Without any held-out curve, there is nothing to fall back on. Runs without a final evaluation, such as diverged
+        ones, then have no value, and do not take it from the others.
         """
         if name not in END_SCORE_ALIASES:
             return name
         problems = keys.final_key(keys.VAL_ALL, keys.PROBLEMS)
+        evaluated = self._setting_by_run(FINAL_PREFIX, problems)
+        if evaluated and not self._setting_by_run(HELD_OUT_PREFIX, HELD_OUT_PREFIX):
+            run_ids = [run for run in run_ids if run in evaluated] or list(evaluated)
         if name == STEADY_SCORE and all(
             _all_have_same_value(self._setting_by_run(AVERAGED_PREFIX, setting), run_ids)
             for setting in (keys.AVERAGE_POWER, problems)
         ):
             return "averaged_score"
-        return "final_score" if _all_have_same_value(self._setting_by_run(FINAL_PREFIX, problems), run_ids) else "score"
+        return "final_score" if _all_have_same_value(evaluated, run_ids) else "score"
 
-    def explain_fallback(self, endpoint: str, run_ids: Collection[str]) -> str | None:
-        """Why these runs cannot be compared in the better evaluation than `endpoint` that some of them have."""
+    def explain_fallback(self, endpoint: str, run_ids: Collection[str]) -> tuple[str, str] | None:
+        """Why these runs cannot be compared in a better evaluation than `endpoint` that some have, and any advice."""
         prefix = {"score": FINAL_PREFIX, "final_score": AVERAGED_PREFIX}.get(endpoint)
         if prefix is None or self.resolve(STEADY_SCORE, run_ids) != endpoint:
             return None
@@ -72,17 +78,19 @@ class EndScoreResolver:
         }
         if not responses:
             return None
-        remedy = "; `minrl reevaluate` adds one that all share"
+        at, advice = "", "`minrl reevaluate` adds one that all share"
         if (step := self._histories.runs.until) is not None:  # that command evaluates the last weights
-            remedy = f" at step {step}"
+            at, advice = f" at step {step}", ""
         if num_without := len(set(run_ids)) - len(responses):
-            missing = f"a final evaluation{remedy}" if endpoint == "score" else "averaged weights"
-            return f"only {len(responses)} of {len(responses) + num_without} runs have {missing}"
+            only = f"only {len(responses)} of {len(responses) + num_without} runs have"
+            if endpoint == "score":
+                return f"{only} a final evaluation{at}", advice
+            return f"{only} averaged weights", ""
         if len(counts := sorted(set(responses.values()), key=int)) > 1:
-            return f"the final evaluations have {' or '.join(counts)} responses to each problem{remedy}"
+            return f"the final evaluations have {' or '.join(counts)} responses to each problem{at}", advice
         if endpoint == "score":
-            return f"the final evaluations have different numbers of problems{remedy}"
-        return "the runs differ in evaluation.average_power"
+            return f"the final evaluations have different numbers of problems{at}", advice
+        return "the runs differ in evaluation.average_power", ""
 
     def _setting_by_run(self, accuracy: str, setting: str) -> dict[Any, float]:
         """The metric `setting` of an evaluation, by run_id; 0 if not recorded. Only runs with `accuracy`."""

@@ -11,10 +11,11 @@ from minrl.analysis.measures.endpoints import (
     METRIC_PREFIX,
     choose_runs_measure,
 )
-from minrl.analysis.measures.headlines import find_metrics_for_word
+from minrl.analysis.measures.headlines import choose_primary_endpoints, find_metrics_for_word
 from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.measures.metric_aliases import METRIC_ALIASES, is_logged, resolve_endpoint_alias
 from minrl.analysis.measures.named_evaluations import find_evaluation_metric
+from minrl.analysis.measures.outcomes import find_command_evaluation_keys
 from minrl.analysis.runs import Runs
 from minrl.core import keys, run_score
 from minrl.core.errors import ConfigError
@@ -54,7 +55,7 @@ def resolve_metric_name(name: str, runs: Runs) -> str:
     if len(case_matches) == 1:
         return resolve_endpoint_alias(case_matches.pop(), runs.logged, {})
     if word not in METRIC_ALIASES:
-        return exact
+        return _find_custom_benchmark_key(word, runs) or exact
     matches = find_metrics_for_word(word, runs)
     if len(matches) == 1:
         return matches[0]
@@ -65,6 +66,16 @@ def resolve_metric_name(name: str, runs: Runs) -> str:
     raise ConfigError(
         f"{name!r} fits {'several metrics' if matches else 'no metric'} of these runs: name one of {listing}"
     )
+
+
+def _find_custom_benchmark_key(word: str, runs: Runs) -> str | None:
+    """Another trainer's result on the benchmark `word`, such as ``val/gsm8k/accuracy``; None unless it is clear."""
+    if runs.has_standard_metrics:
+        return None
+    evaluated = [key for name, key in find_command_evaluation_keys(runs).items() if name.lower() == word]
+    main = [key for key in choose_primary_endpoints(runs) if word in key.lower().split("/")[1:-1]]
+    matches = evaluated or main
+    return matches[0] if len(matches) == 1 else None
 
 
 def _find_in_result_evaluation(word: str, runs: Runs) -> str | None:

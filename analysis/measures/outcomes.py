@@ -12,6 +12,7 @@ from minrl.analysis.measures.end_scores import STEADY_SCORE, EndScoreResolver
 from minrl.analysis.measures.endpoints import AFTER, LATE, METRIC_PREFIX, choose_runs_measure, get_endpoint
 from minrl.analysis.measures.histories import RunHistories
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.contents import find_standard_runs
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.core import keys
 
@@ -53,13 +54,25 @@ def _find_final_eval_keys(runs: Runs) -> dict[str, tuple[str, int]]:
 
     Empty unless comparisons use it (`EndScoreResolver`).
     """
-    matches = sorted(filter(None, map(_FINAL.fullmatch, runs.logged)), key=lambda match: int(match["k"]))
+    matches = _match_final_accuracies(runs)
     if not any(match["set"] == keys.VAL_ALL for match in matches):
         return {}
     ended = runs.runs.loc[runs.runs["state"].isin(keys.ENDED), "run_id"]
     section = _SECTIONS.get(EndScoreResolver(RunHistories(runs)).resolve(STEADY_SCORE, list(ended)))
     by_set = {match["set"]: (match[0], int(match["k"])) for match in matches if match["section"] == section}
     return _to_result_keys(runs, by_set)
+
+
+def _match_final_accuracies(runs: Runs) -> list[re.Match[str]]:
+    """The accuracies of the evaluations after training, with the largest k last."""
+    return sorted(filter(None, map(_FINAL.fullmatch, runs.logged)), key=lambda match: int(match["k"]))
+
+
+def find_command_evaluation_keys(runs: Runs) -> dict[str, str]:
+    """The accuracy of each set that the command `evaluate` has reported. Empty unless all runs are custom trainers'."""
+    if not runs.are_trials or find_standard_runs(runs.runs).any():
+        return {}
+    return {match["set"]: match[0] for match in _match_final_accuracies(runs) if match["section"] == "final"}
 
 
 def _to_result_keys(runs: Runs, by_set: dict[str, tuple[str, int]]) -> dict[str, tuple[str, int]]:

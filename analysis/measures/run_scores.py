@@ -4,7 +4,9 @@ from typing import Any, NamedTuple
 
 import pandas as pd
 
+from minrl.analysis.measures.benchmarks import with_benchmark_mean
 from minrl.analysis.measures.endpoints import choose_runs_measure
+from minrl.analysis.measures.headlines import MetricCategory, choose_headline_endpoints, classify_metric
 from minrl.analysis.measures.outcomes import compute_late_means
 from minrl.analysis.measures.weights import locate_weights
 from minrl.analysis.runs import Runs
@@ -38,9 +40,20 @@ def _measure_preferred_keys(runs: Runs, measure: Measure, candidates: set[str]) 
     return scores
 
 
+def _measure_custom_headline(runs: Runs) -> dict[str, RunScore]:
+    """For custom trainers that log held-out accuracies under their own names: the first one that comparisons test."""
+    if not runs.are_trials or runs.has_standard_metrics:
+        return {}
+    runs = with_benchmark_mean(runs)
+    key = next(iter(choose_headline_endpoints(runs)), "")
+    if key not in runs.logged or classify_metric(key) is not MetricCategory.held_out_accuracy:
+        return {}
+    return {str(run): RunScore(float(value), key) for run, value in compute_late_means(runs, key).dropna().items()}
+
+
 def add_score_columns(runs: Runs) -> pd.DataFrame:
     """The run table with the columns that `Study.runs` adds. An imported setting with such a name keeps its column."""
-    scores = measure_run_scores(runs)
+    scores = measure_run_scores(runs) or _measure_custom_headline(runs)
     locations = locate_weights(runs, {run_id: score.key for run_id, score in scores.items()})
     weights = {run_id: str(location.folder) for run_id, location in locations.items() if location.folder}
     run_ids = runs.runs["run_id"]

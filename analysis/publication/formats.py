@@ -130,7 +130,7 @@ def _render_two_line_row(row: TableRow) -> Iterator[str]:
     else:
         upper += _latex_superscript(row.marks)
     yield _join_latex_row([upper, escape_latex(row.count), *map(_format_mean_and_sd, row.cells)])
-    if rest or any(cell.difference for cell in row.cells):
+    if rest or any(cell.difference or cell.marks for cell in row.cells):
         yield _join_latex_row([lower, "", *map(_format_latex_difference, row.cells)])
 
 

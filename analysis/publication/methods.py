@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -60,6 +61,8 @@ _TEST_DESCRIPTIONS = {
         "we report differences without a test, because the runs do not show how much a repeat would differ"
     ),
 }
+# Warnings are stored as text. This is their end, from the first clause with a command or an option.
+_ADVICE_CLAUSE = re.compile(r"[;:.?] (?:(?![;:.?] ).)*(?:`|(?<!\S)--[a-z]).*")
 _MAX_NAMED = 3  # variants with the most frequent value of a setting
 _EVAL_FORMATS = {"accuracy": "{}", "shots": "{}-shot", "limit": "limit {}"}  # settings that evaluation tools record
 
@@ -500,7 +503,7 @@ def _describe_caveats(results: PublicationResults) -> Iterator[str]:
     if results.accepts_differences:
         yield "We allowed runs to differ in further settings."
     for line in list_stored_import_warnings(results.comparisons.sources):
-        yield format_as_sentence(f"The import of the runs gave a warning: {line}")
+        yield format_as_sentence(f"The import of the runs gave a warning: {_ADVICE_CLAUSE.sub('', line)}")
 
 
 def _describe_unrecorded_details(results: PublicationResults) -> Iterator[str]:

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from math import isfinite
 from string import ascii_lowercase
 
-from minrl.analysis.compare.baseline_table import LATE_NOTE, summarize_row_issues
+from minrl.analysis.compare.baseline_table import LATE_NOTE, EndpointColumn, summarize_row_issues
 from minrl.analysis.compare.difference import PLUS_MINUS, TIMES
 from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.compare.notes import NO_TEST_NOTE_KINDS, NoteKind, exclude_note_kinds
@@ -237,15 +237,20 @@ def describe_holm_correction(results: PublicationResults) -> str:
             else f"in {join_with_conjunction(name_with_weights(column.definition) for column in joint)}"
         )
         others = f", and separately for each other {'endpoint' if results.details else 'score'}" if separate else ""
-        return f" after Holm's correction for all {size} comparisons {scope}{others}"
+        return f" after Holm's correction for all {size} comparisons {scope}{_describe_untested(joint)}{others}"
     several = len(separate) > 1
     if max(sizes) < 2:
         return f", without correction for the number of {noun}s" if several else ""
     count = f"{max(sizes)} " if len(sizes) == 1 else ""
     text = f" after Holm's correction for the {count}comparisons"
-    if several:
-        text += f", separately for each {noun}"
-    return text
+    return f"{text}, separately for each {noun}" if several else text + _describe_untested(separate)
+
+
+def _describe_untested(family: Sequence[EndpointColumn]) -> str:
+    """A comparison counts in the correction even if it gets no test."""
+    differences = [ranked.difference for column in family for ranked in column.ranked]
+    count = sum(1 for difference in differences if difference.n and not difference.is_tested)
+    return f" (including {count} without a test)" if count else ""
 
 
 def _describe_caveats(results: PublicationResults) -> Iterator[str]:

@@ -16,7 +16,6 @@ from minrl.analysis.compare.result_columns import (
 )
 from minrl.analysis.compare.result_table import ResultColumn
 from minrl.analysis.compare.run_usage import join_with_conjunction
-from minrl.analysis.compare.training_notes import EQUAL_TOKENS_ADVICE
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_untrained_variant
 from minrl.analysis.measures.named_evaluations import EvaluationColumn
 from minrl.analysis.measures.x_axis import XAxis
@@ -180,7 +179,7 @@ def list_notes_without_advice(difference: PairedDifference) -> Iterator[Comparis
         if note.kind is NoteKind.not_tested and difference.failure:
             yield ComparisonNote(note.kind, note.variants, difference.failure.reason, note.label)
         else:
-            yield ComparisonNote(note.kind, note.variants, note.text.removesuffix(EQUAL_TOKENS_ADVICE), note.label)
+            yield ComparisonNote(note.kind, note.variants, note.fact, note.label)
 
 
 def spell_benchmark(name: str) -> str:

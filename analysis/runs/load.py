@@ -77,7 +77,7 @@ def load_sweep_runs(
         origins = _read_origins(store, trials)
     sweep_dir = Path(store.identity, sweep) if isinstance(store, CombinedStore) else None
     runs = assemble_runs(sweep, StoredSweep(table, history, axes, plan, sweep_dir), metric_keys, origins)
-    if runs.metrics.empty:
+    if runs.metrics.empty and (runs.has_standard_metrics or not runs.unread):  # `open_sources` reads the others
         status = _format_status_command(sweep, store.identity if isinstance(store, CombinedStore) else uri)
         raise ConfigError(f"sweep {sweep!r} has {pluralize(len(table), 'trial')} but no metric yet: see {status}")
     source = uri if len(folders) < len(trials) else str(Path(store.identity, sweep))

@@ -91,6 +91,7 @@ class Study(StudyRuns):
         - score: the run's held-out accuracy, as a share. NaN if the run has not finished or was not evaluated. The best
           of several runs overstates its score, because the choice favours lucky evaluations.
         - score_key: the metric of ``score``. For a curve, ``val/...``, the score is its mean over the last quarter.
+          If a custom trainer has no overall accuracy, it is the first main result, in the trainer's unit.
         - weights: the folder of the model that earned ``score``. It is missing if the model is not in the runs folder,
           and if the score comes from a curve. Both are of the run's last end. ``view("weights")`` has them as they are
           compared.

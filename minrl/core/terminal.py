@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sized
 from contextlib import contextmanager, nullcontext
 from functools import cache
 from types import TracebackType
-from typing import IO, TYPE_CHECKING, Any
+from typing import IO, TYPE_CHECKING, Any, cast
 
 from minrl.core.nonfatal import is_output_protected, warn_on_error
 
@@ -94,15 +94,19 @@ def _console_class() -> type[Console]:
 
 def _keep_words_whole(console: Console, item: object) -> object:
     """Makes each column of a table at least as wide as its longest word, even if the table then does not fit."""
-    from rich.protocol import rich_cast  # here, for the same reason
+    from rich.console import Group  # here, for the same reason
+    from rich.protocol import rich_cast
     from rich.table import Table
 
+    if isinstance(item, Group):
+        return Group(*(cast("RenderableType", _keep_words_whole(console, part)) for part in item.renderables))
     table = rich_cast(item)
     if not isinstance(table, Table):
         return item
     _escape_renderable(table)
+    unlimited = console.options.update_width(sys.maxsize)  # a word may be wider than the console
     for column in table.columns:
-        word_widths = (console.measure(cell).minimum for cell in (column.header, *column.cells))
+        word_widths = (console.measure(cell, options=unlimited).minimum for cell in (column.header, *column.cells))
         column.min_width = max(column.min_width or 0, *word_widths)
     return table
 

@@ -161,3 +161,11 @@ def test_pooled_sweeps_are_compared_at_their_common_end():
     train("raftpp", 4, sweep="t")
     train("raftpp", 6, sweep="t")
     assert measure(open_study(["s", "t"])) == (3, 4, 4)
+
+
+def test_a_paper_names_the_common_end_without_advice():
+    continue_one_variant()
+    publication = open_study("s").publication("grpo")
+    for text in (publication.table("md"), publication.methods("txt")):
+        assert "Compared up to step 4: the longest common end." in text
+        assert "--until" not in text

@@ -11,11 +11,13 @@ from pathlib import Path
 
 import pytest
 import typer
+from rich.console import Group
 from rich.table import Table
 from rich.text import Text
 from tqdm import tqdm
 
 from minrl.core.terminal import escape_terminal_output, open_console, with_progress_bar
+from minrl.core.text_table import TextTable
 
 ROOT = Path(__file__).parents[2]
 ODD = {
@@ -173,3 +175,10 @@ def test_progress_is_shown_on_a_terminal_only(
     assert out == ""
     assert "reading [old]" in shown
     assert "1 of 2" in shown
+
+
+def test_a_table_in_a_group_keeps_its_words_in_a_pipe() -> None:
+    file = io.StringIO()
+    table = TextTable(["variant", "accuracy"], [["a_long_name_of_a_variant", "12.5%"]])
+    open_console(file=file, width=20, force_terminal=False).print(Group(table, "a note"))
+    assert file.getvalue().split() == ["variant", "accuracy", "a_long_name_of_a_variant", "12.5%", "a", "note"]

@@ -16,7 +16,12 @@ from minrl.analysis.compare.percentage_points import (
 from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
 from minrl.analysis.compare.result_table import describe_difference
 from minrl.analysis.figures.differences import choose_baseline
-from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, choose_mean_heading, find_untrained_variant
+from minrl.analysis.measures.benchmarks import (
+    BENCHMARK_MEAN,
+    choose_mean_heading,
+    find_benchmark_metrics,
+    find_untrained_variant,
+)
 from minrl.analysis.measures.number_format import compute_display_scale, format_metric_value, format_share_in_points
 from minrl.analysis.measures.outcomes import describe_final_evaluation, find_end_accuracy_keys
 from minrl.analysis.publication.tables.final_scores import (
@@ -177,7 +182,8 @@ def _build_table_note(table: pd.DataFrame, runs: Runs, against: str, intervals: 
         notes.append("Base: before the first step.")
     if base := find_untrained_variant(runs):
         notes.append(f"{base} is the untrained model.")
-    if final_keys := [key for key, _ in find_end_accuracy_keys(runs).values() if key.startswith(keys.AFTER_TRAINING)]:
+    end_keys = [*(key for key, _ in find_end_accuracy_keys(runs).values()), *find_benchmark_metrics(runs).values()]
+    if final_keys := [key for key in end_keys if key.startswith(keys.AFTER_TRAINING)]:
         notes.append(f"Trained models had {describe_final_evaluation(final_keys[0])}.")
         if has_base_row:
             same = "The base model had the same problems and number of responses."

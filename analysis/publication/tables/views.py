@@ -57,7 +57,7 @@ def build_table_view(comparisons: Comparisons, name: str, metric: str | None = N
     status = find_run_statuses(comparisons.histories)
     rows = zip(*(runs.runs[column] for column in ("run_id", "point", "seed")), strict=True)
     incomplete = [
-        f"{cell}, seed {seed} ({status[run]})"
+        f"{_name_cell(comparisons, cell)}, seed {seed} ({status[run]})"
         for run, cell, seed in rows
         if status[run] is not CompletionStatus.complete
     ]
@@ -65,6 +65,10 @@ def build_table_view(comparisons: Comparisons, name: str, metric: str | None = N
     if incomplete:
         lines.append(f"Left out: {join_truncated(incomplete, 6, '; ')}.")
     return View(table.frame, lines)
+
+
+def _name_cell(comparisons: Comparisons, cell: object) -> str:
+    return comparisons.runs.display_names.name_variant(str(cell))
 
 
 def _tabulate_complete_runs(comparisons: Comparisons, **values: np.ndarray) -> pd.DataFrame:
@@ -136,7 +140,8 @@ def _build_gain_view(comparisons: Comparisons, metric: str) -> View:
     rows = [["", "runs", "step 0", "late", "gain", ""]]
     for cell, n, start, end, gain, low, high in frame.itertuples(index=False):
         half = f"{PLUS_MINUS} {format_value(high - gain)}" if low < high else ""
-        rows.append([str(cell), str(n), format_value(start), format_value(end), format_value(gain, "+"), half])
+        numbers = format_value(start), format_value(end), format_value(gain, "+")
+        rows.append([_name_cell(comparisons, cell), str(n), *numbers, half])
     num_missing = int((table["end"] - table["start"]).isna().sum())
     lines = [
         f"Gain from step 0: {_format_endpoint_title(comparisons, name, of_curve=True)}",
@@ -168,7 +173,7 @@ def _build_best_checkpoint_view(comparisons: Comparisons, metric: str) -> View:
     frame = table.groupby("point", sort=False).agg(**aggregations).reset_index()
     format_value = partial(_format_endpoint_value, comparisons, name)
     rows = [
-        [str(cell), str(n), format_value(top), f"{step:g}", format_value(end)]
+        [_name_cell(comparisons, cell), str(n), format_value(top), f"{step:g}", format_value(end)]
         for cell, n, top, step, end in frame.itertuples(index=False)
     ]
     title = f"Best checkpoint of each run: {_format_endpoint_title(comparisons, name, of_curve=True)}"
@@ -207,7 +212,7 @@ def _build_conditions_view(comparisons: Comparisons, metric: str) -> View:
     else:
         raise ConfigError(f"{metric} has only one condition: name a benchmark, condition or axis in a study file")
     rows = [
-        [str(cell), *(_format_endpoint_value(comparisons, name, value) for value in means)]
+        [_name_cell(comparisons, cell), *(_format_endpoint_value(comparisons, name, value) for value in means)]
         for cell, means in frame.iterrows()
     ]
     lines = align_columns([["", *map(str, frame.columns)], *rows], "l" + "r" * len(frame.columns))
@@ -228,7 +233,7 @@ def _build_weights_view(comparisons: Comparisons, metric: str) -> View:
         folder = model.weights.folder and str(model.weights.folder)
         records.append((model.run_id, model.point, model.seed, model.step, model.score, folder, model.weights.note))
         score = _format_endpoint_value(comparisons, name, model.score)
-        rows.append([model.point, str(model.seed), str(model.step), score, str(model.weights)])
+        rows.append([_name_cell(comparisons, model.point), str(model.seed), str(model.step), score, str(model.weights)])
     frame = pd.DataFrame(records, columns=["run_id", "point", "seed", "step", "score", "weights", "note"])
     title = f"The model behind each score: {_format_endpoint_title(comparisons, name)}"
     return View(frame, [title, *align_columns(rows, "lrrrl"), _BEST_RUN_WARNING])

@@ -118,3 +118,9 @@ def test_selections_planned_looks_and_warnings_of_the_import_are_stated(planted)
 )
 def test_an_included_archive_names_its_loss_aggregation(archive: str, expected: str) -> None:
     assert expected in open_study(archive).publication("grpo").methods()
+
+
+@pytest.mark.parametrize("advice", ["", ": choose with --metric", "; `--until 8` compares all runs up to there"])
+def test_warnings_of_an_import_lose_their_advice(advice) -> None:
+    runs = imported({"old": {ACCURACY: 0.5}, "new": {ACCURACY: 0.6}}, warnings=[f"a -- b: it ends early{advice}"])
+    assert "gave a warning: a -- b: it ends early. " in methods(runs)
