@@ -141,9 +141,7 @@ def suggest_more_runs(
     if margin is None and percentage_point_size(difference) and 2 * difference.half_width <= shown.difference:
         return NextStep(NextStepKind.stop, f"report the interval of {of}: it is already narrow.", advice.options)
     if advice.seeds is None:
-        size = f"{format_in_points(difference, shown.difference, '')} {get_display_unit(difference)}".rstrip()
-        target = "this margin" if margin else f"a difference of {size}"
-        limit = f", too wide for {target}" if shown.chance < MIN_USEFUL_POWER else ""
+        limit = ", too wide for this margin" if margin is not None and shown.chance < MIN_USEFUL_POWER else ""
         text = f"report the interval of {of}: {_describe_forecast(difference, shown)}{limit}."
         return NextStep(NextStepKind.stop, text, advice.options)
     if supply.sweep is not None:
@@ -165,13 +163,14 @@ def advise_on_difference(
     """`advise_seeds` for a difference; None if its spread is not known.
 
     The power is computed at the difference `margin`. Without one, it is `DEFAULT_EFFECT_POINTS` for an accuracy, and
-    otherwise the standard deviation of a pair's difference.
+    otherwise the standard deviation of a pair's difference. Any narrower interval is then worth its seeds.
     """
     estimate, point_size = difference.estimate, percentage_point_size(difference)
     if estimate is None or not has_variance_estimate(estimate):
         return None
     size = abs(margin or 0) or (as_float(estimate.sd) if point_size is None else DEFAULT_EFFECT_POINTS * point_size)
-    return advise_seeds(SeedQuestion(estimate, size, alpha), supply.sweep is not None, supply.seconds)
+    question = SeedQuestion(estimate, size, alpha, min_power=0.0 if margin is None else MIN_USEFUL_POWER)
+    return advise_seeds(question, supply.sweep is not None, supply.seconds)
 
 
 def _describe_forecast(difference: PairedDifference, option: SeedForecast, of_variants: str = "") -> str:

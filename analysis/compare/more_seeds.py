@@ -51,7 +51,7 @@ class SeedQuestion:
 
     difference: how far the truth is from the tested limit; for equivalence, the margin.
     alpha: the level of the one-sided test. alpha_now: that of the present test, if it is another.
-    bases: how many base models each seed is trained on.
+    min_power: with less, the seeds are not worth it. bases: how many base models each seed is trained on.
     """
 
     estimate: MeanEstimate
@@ -59,6 +59,7 @@ class SeedQuestion:
     alpha: float = ALPHA / 2
     alpha_now: float | None = None
     is_equivalence: bool = False
+    min_power: float = MIN_USEFUL_POWER
     bases: int = 1
 
 
@@ -128,9 +129,7 @@ def design_follow_up(estimate: MeanEstimate, num_seeds: int, pooled: bool = Fals
 def advise_seeds(
     question: SeedQuestion, pooled: bool, seconds: float | None = None, counts: Sequence[int] = NEW_SEED_COUNTS
 ) -> SeedAdvice:
-    """The fewest new seeds that have `TARGET_POWER`, or else the most, if these have `MIN_USEFUL_POWER`.
-
-    They must also clearly narrow the interval.
+    """The fewest new seeds that have `TARGET_POWER`, or else the most. They must clearly narrow the interval.
 
     pooled: they are tested together with the present seeds. seconds: the time of one seed.
     """
@@ -142,7 +141,7 @@ def advise_seeds(
         power = design.power(question.difference, alpha, question.is_equivalence)
         time = seconds * count if seconds else None
         options.append(SeedForecast(count, power, time, question.difference, design.half_width(), pooled))
-        is_enough = power >= (MIN_USEFUL_POWER if count == counts[-1] else TARGET_POWER)
+        is_enough = power >= (question.min_power if count == counts[-1] else TARGET_POWER)
         if is_enough and design.half_width(alpha) <= MAX_WIDTH_RATIO * present_width:
             useful.append(count)
     return SeedAdvice(tuple(options), min(useful, default=None))

@@ -81,11 +81,6 @@ def test_new_seeds_that_add_little_are_not_advised(seeds: int, sd: float) -> Non
     assert step_of(study(seeds, sd)).action is NextStepKind.stop
 
 
-def test_without_a_margin_new_seeds_must_be_able_to_show_two_points() -> None:
-    step = step_of(study(3, 0.14))
-    assert (step.action, step.text.endswith("too wide for a difference of 2.0 points.")) == (NextStepKind.stop, True)
-
-
 def test_seeds_count_on_each_fixed_base_model_and_are_pooled_at_planned_looks() -> None:
     old = estimate_mean(np.arange(6.0), looks=PlannedLooks((6, 10)))
     alone, on_two, pooled = (
