@@ -58,7 +58,11 @@ CASES = {
         is_finished=False,
     ),
     "in progress": Case({"seeds": 6, "states": {("raft", 4): "running", ("raft", 5): "planned"}}, is_finished=False),
-    "best value": Case({"axes": {"optim.lr_scale": [1, 3, 9]}}, "-3-?", mark="best lr_scale.*: 3 for grpo, raft"),
+    "best value": Case(
+        {"axes": {"optim.lr_scale": [1, 3, 9]}},
+        "-3-?",
+        mark="best (lr_scale.*: 3|learning rate .[.0-9]+) for both grpo and raft",
+    ),
     "mean over an axis": Case({"axes": {"rollout.n": [4, 8]}}, "-?-?", mark="means over rollout.n = 4, 8"),
     "evaluations": Case({"evaluations": {"cold": ["evaluation.temperature=0.5"], "hot": ["evaluation.temperature=2"]}}),
     "too few seeds": Case({"seeds": 2}, verdict=""),

@@ -1,6 +1,6 @@
 """Describes best values in words: which were chosen, which lie at an edge, and how to extend their axis."""
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from minrl.analysis.compare.best_values import BestValues, VariantChoice, extend_axis, is_at_edge
@@ -37,17 +37,37 @@ def list_choice_notes(
     return [*notes, *_note_removed_values(choices, names), *_note_edges(best, names)]
 
 
-def _note_best_values(best: BestValues, variants: Collection[str], names: DisplayNames) -> ComparisonNote:
-    by_values: dict[str, list[str]] = {}
-    for variant, choice in best.by_variant.items():
-        is_only_axis = tuple(choice.values) == best.axes
-        text = format_best_cell(choice.values) if is_only_axis else " and ".join(format_axis_values(choice.values))
-        by_values.setdefault(text, []).append(names.name_variant(variant))
-    groups = [f"{text} for {join_truncated(group, _MAX_NAMED)}" for text, group in by_values.items() if text]
-    text = join_truncated(groups, _MAX_NAMED, "; ")
+def _join_variants(variants: Iterable[str], names: DisplayNames) -> str:
+    listed = list(names.name_variants(variants))
+    return join_with_conjunction(listed) if len(listed) <= _MAX_NAMED else join_truncated(listed, _MAX_NAMED)
+
+
+def format_values_by_variant(values: Mapping[str, Mapping[str, Any]], axes: Sequence[str], names: DisplayNames) -> str:
+    """``3 for both grpo and raft; 1 for dapo``. values: by variant and axis."""
+    by_text: dict[str, list[str]] = {}
+    for variant, own in values.items():
+        text = format_best_cell(own) if tuple(own) == tuple(axes) else " and ".join(format_axis_values(own))
+        by_text.setdefault(text, []).append(variant)
+    groups = [
+        f"{text} for {'both ' if len(group) == 2 else ''}{_join_variants(group, names)}"
+        for text, group in by_text.items()
+        if text
+    ]
+    return join_truncated(groups, _MAX_NAMED, "; ")
+
+
+def describe_untuned_variants(best: BestValues, variants: Collection[str], names: DisplayNames) -> str:
+    """Names those of these variants that have had no choice; "" if there are none."""
     searched = {name for name, choice in best.by_variant.items() if len(choice.cells) > 1 or choice.rivals.removed}
-    if fixed := names.name_variants(name for name in variants if name not in searched):
-        text += f". Only one value was tried for {join_truncated(fixed, _MAX_NAMED)}"
+    fixed = [name for name in variants if name not in searched]
+    return f"Only one value was tried for {_join_variants(fixed, names)}" if fixed else ""
+
+
+def _note_best_values(best: BestValues, variants: Collection[str], names: DisplayNames) -> ComparisonNote:
+    values = {variant: choice.values for variant, choice in best.by_variant.items()}
+    text = format_values_by_variant(values, best.axes, names)
+    if untuned := describe_untuned_variants(best, variants, names):
+        text += f". {untuned}"
     text += ". The same seeds chose the values and tested them, so the luck in this choice is subtracted"
     label = f"best {name_axes(best.axes)} by {best.endpoint.label}{best.limit}"
     return ComparisonNote(NoteKind.best_values, variants, text, label)
@@ -69,9 +89,8 @@ def _note_edges(best: BestValues, names: DisplayNames) -> Iterator[ComparisonNot
     rates = (axis for choice in best.by_variant.values() for axis in choice.ever_tried if is_learning_rate(axis))
     for axis in dict.fromkeys([*best.axes, *rates]):
         if at_edge := _list_variants_at_edge(best, axis):
-            listed = join_truncated(names.name_variants(at_edge), _MAX_NAMED)
-            text = f"a better {name_axes([axis])} for {listed} may lie beyond it"
-            yield ComparisonNote(NoteKind.edge, at_edge, text, "best value at the edge of the axis")
+            text = f"a better {name_axes([axis])} for {_join_variants(at_edge, names)} may lie beyond it"
+            yield ComparisonNote(NoteKind.edge, at_edge, text, "best value at an end of the tried range")
 
 
 def _list_variants_at_edge(best: BestValues, axis: str) -> list[str]:
@@ -106,6 +125,6 @@ def advise_wider_axes(best: BestValues, runs: Runs) -> str | None:
                 lines.append(line if has_file else f"also train at {axis} = {' and '.join(added)}")
     if not lines:
         return None
-    introduction = "extend the axis and run the sweep again: " if has_file else ""
+    introduction = f"extend the {'search' if searched else 'axis'} and run the sweep again: " if has_file else ""
     alternative = "use the key search instead of axes, or " if has_file and not searched else ""
     return f"{alternative}{introduction}{'; '.join(lines)}."

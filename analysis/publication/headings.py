@@ -56,7 +56,8 @@ def _name_held_out_problems(results: PublicationResults, has_others: bool) -> st
     if HELD_OUT in runs.display_names.benchmarks:
         return results.name_benchmark(HELD_OUT)
     sets = {key.split("/")[1] for key in runs.logged if key.startswith("val/")} - {keys.VAL_ALL}
-    named = {name for name in sets if name in runs.display_names.benchmarks or name in PUBLISHED_SPELLINGS}
+    known = () if results.has_parts else (*runs.display_names.benchmarks, *PUBLISHED_SPELLINGS)
+    named = sets.intersection(known)
     named |= {key.removeprefix(HELD_OUT_DATA) for key in map(str, runs.runs) if key.startswith(HELD_OUT_DATA)}
     if len(named) == 1:
         return results.name_benchmark(named.pop())
@@ -116,7 +117,7 @@ def describe_columns(results: PublicationResults, benchmarks: Mapping[str, str])
     for column in results.described:
         if column.endpoint in benchmarks:
             by_score.setdefault(_describe_score(results, column), []).append(benchmarks[column.endpoint])
-    if len(by_score) == 1 and len(benchmarks) > 1:
+    if len(by_score) == 1 and len(benchmarks) > 1 and not (results.has_parts and results.benchmark_ids):
         yield format_as_sentence(f"{next(iter(by_score))} on {len(benchmarks)} benchmarks, {compared}")
     elif by_score:
         scores = [f"{score} on {join_with_conjunction(names)}" for score, names in by_score.items()]
@@ -130,7 +131,8 @@ def describe_columns(results: PublicationResults, benchmarks: Mapping[str, str])
         heading = format_column_heading(results, overall, benchmarks)
         parts = join_with_conjunction(benchmarks[endpoint] for endpoint in results.benchmark_ids)
         content = f"gives the same weight to {parts}" if _is_mean(results, overall) else f"has the problems of {parts}"
-        yield f'The column "{heading}" {content}{", and is the main result" if overall.role == "main" else ""}.'
+        quoted = f"\N{LEFT DOUBLE QUOTATION MARK}{heading}\N{RIGHT DOUBLE QUOTATION MARK}"
+        yield f"The column {quoted} {content}{', and is the main result' if overall.role == 'main' else ''}."
     elif len(benchmarks) > len(results.main) and (
         main := [benchmarks[own.endpoint] for own in results.main if own.endpoint in benchmarks]
     ):

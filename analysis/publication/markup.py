@@ -50,6 +50,8 @@ _COMMANDS = {
     **{char: f"\\{name}{{}}" for char, name in _LETTERS.items()},
     **{char: f"$\\{name}$" for char, name in _MATH.items()},
     "\N{MINUS SIGN}": "$-$",
+    "\N{LEFT DOUBLE QUOTATION MARK}": r"\textquotedblleft{}",
+    "\N{RIGHT DOUBLE QUOTATION MARK}": r"\textquotedblright{}",
     "\N{EN DASH}": "--{}",
     "\N{EM DASH}": "---{}",
 }

@@ -30,6 +30,8 @@ from minrl.analysis.publication.results import (
     list_notes_without_advice,
 )
 from minrl.analysis.publication.settings_table import (
+    LR,
+    LR_SCALE,
     SettingRow,
     describe_generated_tokens,
     list_program_settings,
@@ -46,6 +48,7 @@ from minrl.analysis.statistics.race import FIRST_SEEDS, MAX_STANDARD_ERRORS
 from minrl.core import keys
 from minrl.core.values import pluralize
 from minrl.records.plan import EMPTY_PLAN
+from minrl.records.search import read_fault
 
 _TEST_DESCRIPTIONS = {
     ComparisonMethod.paired: "we paired runs by seed, and used a two-sided paired t test",
@@ -181,6 +184,8 @@ def _describe_study_design(results: PublicationResults) -> Iterator[str]:
         yield f"This comparison leaves out {pluralize(len(omitted), 'other variant')} of the study."
     if len(standard_runs):
         yield f"{_each_run_phrase(results, standard_runs)} was trained with the settings in the table below."
+        if any(_join_column_values(standard_runs, key) for key in ("algorithm.step", "algorithm.loss")):
+            yield "A custom function can ignore or override these settings."
     table, histories = _select_trained_runs(results), comparisons.histories
     origins = {"used a custom trainer": histories.sets_own_length, "was imported from files": histories.is_unplanned}
     for origin, has_origin in origins.items():
@@ -268,7 +273,9 @@ def _describe_endpoints(results: PublicationResults) -> Iterator[str]:
         )
         is_mean_shown = any(column.endpoint == BENCHMARK_MEAN for column in results.described)
         weights = " Each has the same weight in the mean." if is_mean_shown or is_mean_of_sets(comparisons.runs) else ""
-        yield f"The {'main ' if results.evaluations else ''}benchmarks are {benchmark_list}.{weights}"
+        main_word = "main " if results.evaluations else ""
+        subject = f"parts of the {main_word}benchmark" if results.has_parts else f"{main_word}benchmarks"
+        yield f"The {subject} are {benchmark_list}.{weights}"
     yield from _describe_evaluation_size(results, (main or columns)[0])
     if side := [column.name for column in results.described if column.role == "side"]:
         yield f"We also report the {join_with_conjunction(side, 'and the')}, without a test."
@@ -397,11 +404,17 @@ def _describe_best_values(results: PublicationResults) -> Iterator[str]:
         by_text.setdefault(f"we tuned {_format_search_space(tried)}, and report {reported}", []).append(variant)
     for text, variants in by_text.items():
         yield f"For {results.join_variants(variants)}, {text}."
-    if list_dropped_values(results.comparisons.runs):
+    has_scale = any(LR_SCALE in choice.ever_tried for choice in _list_searched_variants(results).values())
+    if has_scale and (rate := _format_distinct_values(_select_standard_runs(results), LR)):
+        yield f"The learning rate is {LR_SCALE} times {rate}."
+    faults = [read_fault(value) for value in list_dropped_values(results.comparisons.runs)]
+    if None in faults:
         yield (
             f"After {FIRST_SEEDS} seeds, a value got no further ones once it trailed the best by more than "
-            f"{MAX_STANDARD_ERRORS} standard errors. Neither did a value that diverged."
+            f"{MAX_STANDARD_ERRORS} standard errors."
         )
+    if reasons := dict.fromkeys(filter(None, faults)):
+        yield f"A value got no further seeds after a run that {join_with_conjunction(reasons, 'or')}."
 
 
 def _list_searched_variants(results: PublicationResults) -> dict[str, VariantChoice]:
@@ -458,7 +471,7 @@ def _describe_failed_runs(results: PublicationResults) -> Iterator[str]:
         yield f"We could not compare {results.join_variants(not_compared)} with the baseline."
     runs = [run for difference in differences for run in difference.accounts]
     if all(run.used for run in runs):
-        yield "The analysis leaves out none of these runs."
+        yield "We excluded no runs from the reported results."
     yield from (f"{note.capitalized}." for note in run_usage.merge_endpoint_notes(by_endpoint))
     if any(
         run.condition in FAILED_STATUSES

@@ -4,15 +4,18 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import isfinite
 from string import ascii_lowercase
+from typing import Any
 
 from minrl.analysis.compare.baseline_table import LATE_NOTE, EndpointColumn, summarize_row_issues
+from minrl.analysis.compare.best_value_notes import describe_untuned_variants, format_values_by_variant, name_axes
 from minrl.analysis.compare.difference import PLUS_MINUS, TIMES
 from minrl.analysis.compare.estimator import ComparisonMethod
-from minrl.analysis.compare.notes import NO_TEST_NOTE_KINDS, NoteKind, exclude_note_kinds
+from minrl.analysis.compare.notes import NO_TEST_NOTE_KINDS, ComparisonNote, NoteKind, exclude_note_kinds
 from minrl.analysis.compare.ranking import FEW_RUNS_CAVEAT, SINGLE_RUN_CAVEAT, AdjustedDifference, are_single_runs
 from minrl.analysis.compare.result_columns import name_with_weights
 from minrl.analysis.compare.result_table import NOT_COMPARED, RATIO, ResultCell, describe_untested_columns
 from minrl.analysis.compare.run_usage import join_with_conjunction, merge_endpoint_notes
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.budget import describe_budget
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.headings import (
@@ -26,6 +29,7 @@ from minrl.analysis.publication.results import (
     PublicationResults,
     list_notes_without_advice,
 )
+from minrl.analysis.publication.settings_table import LR, LR_SCALE
 from minrl.analysis.runs.replicates import has_base_model_per_seed, list_base_seeds
 from minrl.analysis.statistics.means import MIN_UNITS
 from minrl.config.base_evaluation import NO_BASE_EVALUATION
@@ -33,6 +37,7 @@ from minrl.records.display_names import UNTRAINED_VARIANT
 
 DASH = "\N{EN DASH}"
 TEST_NAMES = {ComparisonMethod.paired: "paired t test", ComparisonMethod.welch: "Welch's t test"}
+_LEARNING_RATE = "learning rate"
 _REPEATS_FOOTNOTE = "No test: 95% of repeated runs would differ by less than this."
 _PROBLEMS_FOOTNOTE = "No test: 95% interval over problems, for these two models only."
 
@@ -199,15 +204,19 @@ def _describe_cell_contents(results: PublicationResults, rows: Sequence[TableRow
         if any(difference.is_tested and difference.method is method for difference in results.differences)
     ]
     level = "mean over runs (standard deviation)" if any(cell.spread for cell in cells) else "value"
-    first = f"its {level}, followed by " if any(cell.level for cell in cells) else ""
+    first = f"the {level}, and " if any(cell.level for cell in cells) else ""
     interval = (
-        f", {PLUS_MINUS} half of the pointwise 95% confidence interval ({join_with_conjunction(tests, 'or')})"
+        f" {PLUS_MINUS} half of its pointwise 95% confidence interval ({join_with_conjunction(tests, 'or')})"
         if tests
         else ""
     )
-    yield f"Each variant has {first}its difference from {results.name_variant(results.against)}{interval}."
+    yield f"Cells show {first}the difference from {results.name_variant(results.against)}{interval}."
     if tests:
-        yield f"*: significant at 5%{describe_holm_correction(results)}."
+        if any(cell.marks == "*" for cell in cells):
+            yield f"*: significant at 5%{describe_holm_correction(results)}."
+        else:
+            is_corrected = any(ranked.num_tests > 1 for column in results.columns for ranked in column.ranked)
+            yield f"No difference is significant at 5%{describe_holm_correction(results) if is_corrected else ''}."
         if any(difference.n and difference.method is ComparisonMethod.numbers for difference in results.differences):
             yield f"A test needs {MIN_UNITS} runs on each side."
     elif all(difference.untested is None for difference in results.differences if difference.n):
@@ -230,13 +239,16 @@ def describe_holm_correction(results: PublicationResults) -> str:
     sizes = {sum(1 for ranked in column.ranked if ranked.difference.n) for column in separate}
     noun = "endpoint" if results.details or results.metrics or not results.evaluations else "benchmark"
     if joint:
-        size = sum(1 for column in joint for ranked in column.ranked if ranked.difference.n)
-        scope = (
-            f"on {'the main' if results.evaluations else 'the'} benchmarks and their mean"
-            if has_benchmark_columns(results)
-            else f"in {join_with_conjunction(name_with_weights(column.definition) for column in joint)}"
-        )
+        size = max(ranked.num_tests for column in joint for ranked in column.ranked)
         others = f", and separately for each other {'endpoint' if results.details else 'score'}" if separate else ""
+        if not has_benchmark_columns(results):
+            scope = f"in {join_with_conjunction(name_with_weights(column.definition) for column in joint)}"
+        elif any(column.endpoint == BENCHMARK_MEAN for column in results.described):
+            scope = f"on {'the main' if results.evaluations else 'the'} benchmarks and their mean"
+        else:  # readers would take "their mean" for the column of the main result
+            names = map(results.name_benchmark, results.benchmark_ids.values())
+            scope = f"on {', '.join(names)} and their unweighted mean"
+            others = f", and separately for the main result{' and each other score' if len(separate) > 1 else ''}"
         return f" after Holm's correction for all {size} comparisons {scope}{_describe_untested(joint)}{others}"
     several = len(separate) > 1
     if max(sizes) < 2:
@@ -262,6 +274,7 @@ def _describe_caveats(results: PublicationResults) -> Iterator[str]:
         yield LATE_NOTE
     if results.untrained is not None and (name := results.name_variant(results.untrained)) != BASE_MODEL:
         yield f"The row {name} is the untrained model."
+    yield from _describe_best_values(results)
     yield from results.selection_notes
     yield from (f"{evaluation.note}." for evaluation in results.evaluations if evaluation.note)
     if len(comparisons.looks.sizes) > 1:
@@ -272,5 +285,42 @@ def _describe_caveats(results: PublicationResults) -> Iterator[str]:
     if any(run.collapse and run.used for difference in differences for run in difference.accounts):
         yield "Collapsed runs are included."
     notes = (note for difference in differences for note in list_notes_without_advice(difference))
+    notes = (note for note in notes if not _is_about_search(results, note))
     by_label = merge_endpoint_notes({"": exclude_note_kinds(notes, *NO_TEST_NOTE_KINDS)})  # those are in the footnotes
     yield from (f"{note.capitalized}." for note in by_label)
+
+
+def _is_about_search(results: PublicationResults, note: ComparisonNote) -> bool:
+    """The methods have these notes, and `_describe_best_values` sums them up. A baseline file's own note stays."""
+    best, stored = results.comparisons.choices, results.comparisons.runs.declared.luck
+    is_choice = note.kind in (NoteKind.best_values, NoteKind.edge) and not set(note.variants) <= stored.keys()
+    return is_choice and best is not None and bool(best.axes)
+
+
+def _describe_best_values(results: PublicationResults) -> Iterator[str]:
+    best, names = results.comparisons.choices, results.comparisons.runs.display_names
+    if best is None or not best.axes:
+        return
+    values = {name: best.by_variant[name].values for name in results.variants if name in best.by_variant}
+    axes = best.axes
+    if LR not in axes and (rates := _compute_learning_rates(results, values)):
+        axes = tuple(_LEARNING_RATE if axis == LR_SCALE else axis for axis in axes)
+        for variant, rate in rates.items():
+            own = values[variant].items()
+            values[variant] = dict((_LEARNING_RATE, rate) if axis == LR_SCALE else (axis, value) for axis, value in own)
+    chosen = format_values_by_variant(values, axes, names)
+    yield f"Results are at the best {name_axes(axes)} ({chosen}), and differences are corrected for this choice."
+    trained = [variant for variant in results.variants if variant != results.untrained]
+    if untuned := describe_untuned_variants(best, trained, names):
+        yield f"{untuned}."
+
+
+def _compute_learning_rates(results: PublicationResults, values: Mapping[str, Mapping[str, Any]]) -> dict[str, float]:
+    """The learning rate of each variant that has a best scale. Empty unless each of them has one `optim.lr`."""
+    runs, rates = results.comparisons.runs, {}
+    for variant in (name for name, own in values.items() if LR_SCALE in own):
+        unscaled = set(runs.runs[runs.runs["variant"] == variant].get(LR, ()))
+        if not runs.has_standard_settings or len(unscaled) != 1:
+            return {}
+        rates[variant] = float(f"{unscaled.pop() * values[variant][LR_SCALE]:.3g}")
+    return rates

@@ -16,9 +16,11 @@ from minrl.analysis.compare.result_columns import (
 )
 from minrl.analysis.compare.result_table import ResultColumn
 from minrl.analysis.compare.run_usage import join_with_conjunction
-from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_untrained_variant
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_untrained_variant, is_mean_of_sets
+from minrl.analysis.measures.headlines import choose_primary_endpoints
 from minrl.analysis.measures.named_evaluations import EvaluationColumn
 from minrl.analysis.measures.x_axis import XAxis
+from minrl.analysis.publication.settings_table import HELD_OUT_DATA
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT, has_untrained
@@ -37,6 +39,8 @@ PUBLISHED_SPELLINGS = {
     "olympiad_bench": "OlympiadBench",
     "svamp": "SVAMP",
 }
+_TOY_PARTS = {"within_reach", "out_of_reach"}  # the held-out sets of the task arithmetic
+_GROUP_BY = "task.params.group_by"
 
 
 @dataclass(frozen=True)
@@ -45,7 +49,7 @@ class PublicationResults:
 
     metrics: those that the user has named. warnings: about the sources. seeds: those that the user has selected.
     accepts_differences: whether runs may differ in more than their variants.
-    details: tables also have the measures that are no benchmarks, such as pass@k and entropy.
+    details: tables also have the parts of a benchmark, and measures such as pass@k and entropy.
     """
 
     comparisons: Comparisons
@@ -96,7 +100,7 @@ class PublicationResults:
         comparisons = self.comparisons
         names = [*comparisons.endpoints.benchmarks.values(), BENCHMARK_MEAN]
         printed = {column.endpoint: column for column in self.terminal_columns}
-        if self.metrics or not comparisons.endpoints.benchmarks:
+        if self.metrics or not self.benchmark_ids:
             return self.terminal_columns
         if set(names) <= set(printed):
             return [printed[name] for name in names]
@@ -133,8 +137,23 @@ class PublicationResults:
 
     @cached_property
     def benchmark_ids(self) -> dict[str, str]:
-        """The benchmarks of the planned evaluation, by their endpoints. Empty unless there are several."""
+        """The benchmarks of the planned evaluation, by their endpoints. Empty unless there are several.
+
+        The parts of a benchmark count only if the user asks for details or names the columns.
+        """
+        if self.has_parts and not (self.details or self.metrics):
+            return {}
         return {key: name for name, key in self.comparisons.endpoints.benchmarks.items()}
+
+    @cached_property
+    def has_parts(self) -> bool:
+        """Whether the held-out sets only divide one benchmark, whose score over all problems is the main result."""
+        runs, sets = self.comparisons.runs, self.comparisons.endpoints.benchmarks
+        if not sets or is_mean_of_sets(runs) or BENCHMARK_MEAN in choose_primary_endpoints(runs):
+            return False
+        settings = [str(key) for key in runs.runs if runs.runs[key].notna().any()]
+        num_files = sum(key.startswith(HELD_OUT_DATA) for key in settings)
+        return sets.keys() <= _TOY_PARTS or (_GROUP_BY in settings and num_files < 2)
 
     def name_variant(self, variant: str) -> str:
         """Its display name. The model before training has one by default."""

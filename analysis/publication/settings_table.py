@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from math import isclose, isfinite
+from math import inf, isclose, isfinite
 from pathlib import PurePath
 from typing import Any, NamedTuple
 
@@ -28,6 +28,7 @@ from minrl.core.values import pluralize
 Settings = Mapping[str, Any]  # those of one run, without the ones that it has not set
 _UNSET = "none"
 HELD_OUT_DATA = "task.params.eval."
+LR, LR_SCALE = "optim.lr", "optim.lr_scale"
 _AGGREGATIONS: dict[str, str] = {
     LossAggMode.token_mean: "averaged over all tokens",
     LossAggMode.seq_mean_token_mean: "divided by each response's length, and averaged over the responses",
@@ -176,14 +177,17 @@ def _describe_held_out_data(settings: Settings) -> str:
 
 def _describe_learning_rate(settings: Settings) -> str:
     """The optimizer's rate, with its scale. A step function or a long warm-up can give a run another one."""
-    if "optim.lr" not in settings:
+    if LR not in settings:
         return ""
-    rate, peak = settings["optim.lr"] * settings.get("optim.lr_scale", 1.0), settings[keys.ACTOR_LR]
+    rate, peak = settings[LR] * settings.get(LR_SCALE, 1.0), settings[keys.ACTOR_LR]
+    before_last_step = (settings.get("trainer.steps", inf) - 1) * settings.get("trainer.updates_per_step", 1)
+    if settings.get("optim.warmup_updates", 0) > before_last_step + 1:
+        return f"{rate:.6g} (the target of a warm-up that spans all steps)"
     is_decaying = settings.get("optim.schedule", "constant") != "constant" and "algorithm.step" not in settings
     is_unreached = settings.get("state") != "done" and peak < rate
     if not isfinite(peak) or isclose(peak, rate, rel_tol=1e-3) or is_decaying or is_unreached:
         return f"{rate:.6g}"
-    return f"{rate:.6g} (largest logged value: {peak:.3g})"
+    return f"{rate:.6g} (as configured; training reached {peak:.3g})"
 
 
 def _describe_schedule(settings: Settings) -> str:
@@ -197,18 +201,13 @@ def _describe_dynamic_sampling(settings: Settings) -> str:
 
 
 def _describe_clip_range(settings: Settings) -> str:
-    """A custom loss replaces the clipped ratio, and may or may not read its bounds."""
     low, high = settings.get("algorithm.clip_ratio_low"), settings.get("algorithm.clip_ratio_high")
     if low is None and high is None:
         return ""
-    text = f"{0 if low is None else 1 - low:.6g} to {'infinity' if high is None else format(1 + high, '.6g')}"
-    return f"{text}, if the custom loss uses it" if "algorithm.loss" in settings else text
+    return f"{0 if low is None else 1 - low:.6g} to {'infinity' if high is None else format(1 + high, '.6g')}"
 
 
 def _describe_aggregation(settings: Settings) -> str:
-    """A step function can aggregate the loss in its own way."""
-    if "algorithm.step" in settings:
-        return "that of the step function"
     return _AGGREGATIONS.get(settings.get("algorithm.loss_agg_mode", ""), "")
 
 
@@ -227,7 +226,7 @@ _DESCRIPTIONS = (
     _read("Temperature in evaluation", "evaluation.temperature", "rollout.temperature"),
     _read("Updates per step", "trainer.updates_per_step"),
     _read("Optimizer", "optim.optimizer"),
-    _Description("Learning rate", ("optim.lr", "optim.lr_scale"), _describe_learning_rate),
+    _Description("Learning rate", (LR, LR_SCALE), _describe_learning_rate),
     _Description("Learning rate schedule", ("optim.schedule", "optim.warmup_updates"), _describe_schedule),
     _describe_function("Custom step function", "algorithm.step"),
     _describe_function("Custom advantage function", "algorithm.advantage"),

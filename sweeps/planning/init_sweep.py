@@ -142,7 +142,8 @@ def _print_cost(spec: SweepSpec, trials: Sequence[PlannedTrial], console: Consol
     totals = forecast_sweep_totals(trials)
     if totals.seconds is None:
         lines = [
-            f"estimate: {format_bytes(totals.disk_bytes)} of disk space, and no GPU. The rehearsal measures the time"
+            f"estimate: {format_bytes(totals.disk_bytes)} of disk space, and no GPU. "
+            "To estimate the time, run `minrl sweep` with --rehearse"
         ]
     else:
         lines = [

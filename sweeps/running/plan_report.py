@@ -109,7 +109,9 @@ def _describe_search(sweep: PlannedSweep) -> Iterator[str]:
     """The numbers that the search may still add to the listed ones."""
     if sweep.search is None or sweep.spec.search is None:
         return
-    _, most = sweep.bound_search(sweep.trials)
+    fewest, most = sweep.bound_search(sweep.trials)
+    if len(fewest) < len(most):
+        yield "the search decides the total: it starts with the listed values, and skips later seeds of those that lose"
     for key in sweep.spec.search["settings"]:
         entered = {(row.variant, row.axes.get(key)) for row in sweep.needed_rows}
         further = {

@@ -102,6 +102,7 @@ def test_losing_values_get_two_seeds_and_added_seeds_go_to_the_best(study):
     plan = study.sweep("--dry-run")
     assert "16 to 56 to run" in plan  # 2 * (3 * 2 + 2), and 2 * 7 * 4
     assert "continues with: 0.25, 0.5, 8, 16" in plan
+    assert "the search decides the total" in plan
     summary = study.sweep()
     assert group_seeds(study.trained) == NEEDED
     assert "raft is better than grpo" in summary

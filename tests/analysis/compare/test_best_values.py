@@ -91,7 +91,7 @@ def test_a_scaled_step_wins_at_a_shared_rate_and_not_at_the_best_ones():
     result = describe_result(Comparisons([runs]), "grpo")
     assert "cannot tell scaled from grpo at their best lr_scale" in result.answer
     assert "3 for grpo; 1 for scaled" in repr(result)
-    assert "edge" not in repr(result)
+    assert "may lie beyond" not in repr(result)
     assert sum("[" in line for line in result.best_values) == 2
     rings = [trace for trace in draw_setting_sensitivity(runs).figure.data if trace.marker.symbol == "circle-open"]
     assert [round(ring.x[0]) for ring in rings] == [2, 1]
@@ -116,7 +116,7 @@ def test_the_mean_and_each_value_stay_available():
 def test_a_best_value_at_the_edge_gets_the_line_that_extends_its_axis(axes, line):
     result = describe_result(Comparisons([make_runs(shifted_curves([1, 3]), axes)]), "grpo")
     assert result.next_step.endswith(f"{line}.")
-    assert "a better lr_scale for grpo, scaled may lie beyond it" in repr(result)
+    assert "a better lr_scale for grpo and scaled may lie beyond it" in repr(result)
 
 
 @pytest.mark.parametrize(

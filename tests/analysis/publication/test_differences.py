@@ -36,6 +36,7 @@ def test_each_difference_is_stated_with_or_without_a_row_of_its_own(sweep: Path)
     paragraph, table = open_study("mine", sweep.parent).publication("grpo").methods().split("\n\n")
     for name, (_, words) in CHANGES.items():
         assert words in paragraph.partition(f"{name} differs from grpo in ")[2].partition("). ")[0] + ")", name
+    assert "clip range" not in paragraph.partition("own differs")[2].partition("). ")[0]
     assert "same has the same settings as grpo." in paragraph
     rows = dict(line.split(": ", 1) for line in table.splitlines())
     assert rows["KL coefficient"] == "0 for free; 0.001 for all others"

@@ -29,7 +29,7 @@ def test_a_tuned_sweep_on_a_real_model() -> None:
         text,
         *("SmolLM2-135M-Instruct", "10 runs (seeds 0-9)", "steps: 50", "Prompts per step: 16", "per prompt: 4"),
         *("is the held-out accuracy", "8 responses to each of 256", "paired t test", "Holm", "4 comparisons"),
-        *("optim.lr_scale over 0.333, 1 and 3", "seed 1000", "leaves out none"),
+        *("optim.lr_scale over 0.333, 1 and 3", "seed 1000", "excluded no runs"),
     )
     assert "recorded" not in text
     assert text.count("\n\n") == 1, "a paragraph, and the settings"
@@ -73,7 +73,7 @@ def test_runs_that_failed_are_missing_or_have_no_partner_are_named(planted) -> N
         *("5 runs (seeds 0-4) of old", "4 runs (seeds 0-3) of new", "new seed 1 (diverged, last step 10)"),
         *("old seed 4 (without a partner", "failed runs count against"),
     )
-    assert "leaves out none" not in text
+    assert "excluded no runs" not in text
 
 
 def test_a_variant_without_a_finished_run_does_not_leave_out_the_baseline(planted) -> None:
@@ -84,6 +84,14 @@ def test_a_variant_without_a_finished_run_does_not_leave_out_the_baseline(plante
     text = methods(runs)
     assert not lacking(text, "could not compare slow", "Left out: slow seeds 0-2 (not finished).")
     assert "old seeds" not in text
+
+
+@pytest.mark.parametrize("reason", ["3.0 points behind lr_scale=3", "seed 1 diverged"])
+def test_only_the_reasons_for_which_a_search_has_dropped_values_are_stated(planted, reason) -> None:
+    dropped = [{"variant": "new", "values": {"optim.lr_scale": 9}, "num_seeds": 2, "reason": reason}]
+    search = {"settings": {}, "outcome": {"dropped": dropped, "unneeded": []}}
+    text = methods(replace(planted(TWO, range(3)), plan={"search": search}))
+    assert ("trailed" in text, "a run that diverged." in text) == ("behind" in reason, "diverged" in reason)
 
 
 def test_a_collapsed_run_is_named_with_its_effect() -> None:

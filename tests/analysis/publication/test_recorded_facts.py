@@ -94,7 +94,7 @@ def test_each_sentence_follows_from_the_folders(sweep: Path) -> None:
         "We paired runs by seed, and used a two-sided paired t test.",
         "We call a difference significant at the 5% level, without correction for the number of endpoints.",
         "Confidence intervals have a level of 95%, and are not corrected for multiple comparisons.",
-        "The analysis leaves out none of these runs.",
+        "We excluded no runs from the reported results.",
         "No complete run collapsed, that is, ended far below its own peak or the other runs of its variant.",
         "No tuning of hyperparameters is recorded.",
     ]
@@ -118,7 +118,8 @@ def test_the_final_evaluation_is_not_called_late(sweep: Path, metric: str, headi
 def test_a_learning_rate_that_no_update_has_reached_is_not_stated_alone(tmp_path: Path, minrl: Minrl) -> None:
     sweep = write_sweep(tmp_path, {name: ["optim.lr=1e-4", "optim.warmup_updates=64"] for name in VARIANTS}, seeds=1)
     reached = read_logged(TrialRecord(sweep / "old-0"))[keys.ACTOR_LR]
-    assert read_methods(tmp_path)[1]["Learning rate"] == f"0.0001 (largest logged value: {reached:.3g})"
+    assert reached < 1e-4
+    assert read_methods(tmp_path)[1]["Learning rate"] == "0.0001 (the target of a warm-up that spans all steps)"
     assert (
         minrl("compare", "mine", "--runs-dir", str(tmp_path), "--against", "old", "--methods", "m.txt").returncode == 0
     )
@@ -137,7 +138,11 @@ def test_failed_trials_best_values_and_further_evaluations_follow_from_the_folde
     assert table["Tokens generated in a run's training"] == f"{min(tokens):,.0f} to {max(tokens):,.0f}"
     text = " ".join(sentences)
     assert "we tuned optim.lr_scale over 1, 3 and 9" in text
-    assert f"held-out accuracy: {best} for " in text
+    assert f"held-out accuracy: {best} for both " in text
+    assert "diverged" not in text
+    caption = open_study("mine", tmp_path).publication("old").table("md")
+    assert f"best learning rate ({table['Learning rate']} for both old and new)" in Page(caption).text
+    assert "scale" not in caption
     assert "Cold is a further benchmark, with evaluation.temperature=0.5." in sentences
     assert f"new seed 4 (ended early, last step {TrialRecord(sweep / f'new-{best}-4').status().step})" in text
     assert "No tuning" not in text

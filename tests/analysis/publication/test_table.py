@@ -1,6 +1,7 @@
 """The table for a paper: its numbers are recalculated with scipy, and its caption explains what it has."""
 
 import re
+from collections.abc import Iterable
 from dataclasses import replace
 
 import numpy as np
@@ -8,6 +9,7 @@ import pandas as pd
 import pytest
 from scipy import stats
 
+from minrl.analysis.runs import Runs
 from minrl.api.study import Study
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -172,13 +174,30 @@ def test_the_spread_is_that_of_seeds_if_results_are_means_over_an_axis(planted) 
     assert "Only runs with rollout.n = 8" in page(study, at={"rollout.n": 8}).text
 
 
-def test_held_out_sets_of_a_sweep_have_the_stars_of_its_table_of_benchmarks(planted) -> None:
-    runs = planted({"old": {}, "new": {SCORE: 0.008}, "same": {}}, range(6))
+def on_sets(runs: Runs, names: Iterable[str]) -> Study:
     own = runs.metrics[runs.metrics["key"] == SCORE]
     noise = np.random.default_rng(0).normal(0, 0.004, len(own))
-    sets = [own.assign(key=f"val/{name}/average_at_4", value=own["value"] + k * noise) for k, name in enumerate("ab")]
-    study = Study([replace(runs, metrics=pd.concat([runs.metrics, *sets], ignore_index=True))])
+    sets = [own.assign(key=f"val/{name}/average_at_4", value=own["value"] + k * noise) for k, name in enumerate(names)]
+    return Study([replace(runs, metrics=pd.concat([runs.metrics, *sets], ignore_index=True))])
+
+
+@pytest.mark.parametrize(
+    ("names", "settings"), [(("out_of_reach", "within_reach"), {}), ("ab", {"task.params.group_by": "topic"})]
+)
+@pytest.mark.parametrize("gain", [0, 0.05])
+def test_the_parts_of_a_benchmark_are_details(planted, names, settings, gain) -> None:
+    study = on_sets(planted({"old": {}, "new": {SCORE: gain}}, range(6), **settings), names)
     table = page(study)
+    [cell] = table.rows[-1][2:]
+    assert cell.endswith("*") == ("*:" in table.text) == ("is better" in study.table("old").brief.answer) == bool(gain)
+    assert "Holm" not in table.text + study.publication("old").methods()
+    assert page(study, details=True).rows[0][2:5] == [*(name.replace("_", " ").capitalize() for name in names), "All"]
+
+
+def test_held_out_sets_of_a_sweep_have_the_stars_of_its_table_of_benchmarks(planted) -> None:
+    study = on_sets(planted({"old": {}, "new": {SCORE: 0.008}, "same": {}}, range(6)), "ab")
+    table = page(study)
+    assert "all 6 comparisons on A, B and their unweighted mean, and separately for the main result." in table.text
     assert table.rows[0][2:] == ["A", "B", "All"], "the main result is the only mean"
     for row in study.benchmarks("old").query("point != '' and set != 'mean'").to_dict("records"):
         cell = table.cells[row["point"]][row["set"].upper()]
