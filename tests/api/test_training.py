@@ -101,7 +101,7 @@ def test_a_custom_trainer_is_tuned() -> None:
     sweep = {**CUSTOM, "variants": {"a": {"rate": 1}}}
     tuning = minrl.tune(sweep, {"rate": range(1, 4)}, seeds=[7], offline=True)
     assert tuning.variants == {"a": ["rate=2"]}
-    assert len(tuning.study.runs) == 3
+    assert len(tuning.study.runs) == 3 * 2  # each rate with the seeds 7 and 0
     with pytest.raises(ConfigError, match="allow-command"):  # a file may come from someone else
         minrl.sweep(tuning.file, runs_dir="other")
 

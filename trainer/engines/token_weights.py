@@ -33,7 +33,7 @@ class TokenWeightRecorder:
     def watch(self, rows: Sequence[int], logprobs: Tensor, loss: Tensor, kl_loss: Tensor | None) -> None:
         """Call it before the backward pass of `loss`, of which `kl_loss` is a term. logprobs: [B, T], of `rows`."""
         kl_slopes = logprobs.new_zeros(())
-        if kl_loss is not None:
+        if kl_loss is not None and kl_loss.requires_grad:
             (kl_slopes,) = torch.autograd.grad(kl_loss, logprobs, retain_graph=True)
         scales: list[Tensor] = []  # an engine may multiply the loss before its backward pass
         loss.register_hook(scales.append)
