@@ -4,6 +4,7 @@ from pathlib import Path
 
 from benchmarks.copies import write_copied_sweep
 from minrl.core import keys
+from minrl.core.run_score import ACCURACY
 from minrl.records.directory import TrialRecord
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.sweeps.running.repair.doctor import find_file_faults
@@ -16,7 +17,7 @@ def test_a_copied_sweep_is_finished_and_intact(tmp_path: Path) -> None:
         ("grpo", 0, TrialState.done, 5),
         ("clip_1", 0, TrialState.done, 5),
     ]
-    assert rows[0].accuracy != rows[1].accuracy
+    assert rows[0].read_newest_result(ACCURACY) != rows[1].read_newest_result(ACCURACY)
     assert [*find_file_faults(tmp_path / "runs")] == []
 
 

@@ -176,9 +176,10 @@ def test_a_trained_run_without_a_seed_is_not_copied_for_an_interval(tmp_path: Pa
 
 
 def of_lengths(folder: Path, lengths: dict[str, int]):
-    """Runs whose accuracy is step / 200."""
+    """Runs whose accuracy is step / 200. The first step has the seed, so that no run is a copy of another."""
     files = {
-        f"{name}.csv": csv({"step": n, "acc": n / 200} for n in range(1, last + 1)) for name, last in lengths.items()
+        f"{name}.csv": csv({"step": n, "acc": n / 200 if n > 1 else int(name[-1]) / 200} for n in range(1, last + 1))
+        for name, last in lengths.items()
     }
     return open_study(write(folder, files))
 
