@@ -47,9 +47,9 @@ def logged(record: TrialRecord) -> LoggedRun:
 
 
 def assert_equal(run: LoggedRun, record: TrialRecord) -> None:
-    """The run has each value of metrics.jsonl once. Its reader leaves out NaN."""
+    """The run has each value of metrics.jsonl once. Its reader keeps NaN only where a run diverges."""
     points = [(key, *point) for key, series in run.metrics.items() for point in zip(*series, strict=True)]
-    found = {(key, int(step)): value for key, step, value in points}
+    found = {(key, int(step)): value for key, step, value in points if not math.isnan(value)}
     lines = record.metric_lines()
     wanted = {(key, line.step): value for line in lines for key, value in line.metrics.items() if not math.isnan(value)}
     assert found == wanted
