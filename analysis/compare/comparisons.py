@@ -158,6 +158,7 @@ class Comparisons:
         self.unpaired = unpaired
         self.looks = get_planned_looks(sources)
         self._pool = with_benchmark_mean(runs)
+        self._by_problem = ProblemIntervalEstimator(sources, RunHistories(self._pool))  # also at values that lose
         self._may_differ = list_varied_settings(sources)
         self._other_settings = OtherSettings.warn if warns else OtherSettings.reject
         if not checks:
@@ -172,7 +173,6 @@ class Comparisons:
         self.endpoints = EndpointLookup(self.runs, self.budget)
         self.histories = self.endpoints.histories
         self.collapses = CollapseDetector(self.histories)
-        self._by_problem = ProblemIntervalEstimator(self.sources, self.histories)
         self._differences: dict[tuple[object, ...], PairedDifference] = {}  # by the arguments of `try_compare`
 
     def _with_rule(self, rule: ChoiceRule) -> Comparisons:

@@ -335,3 +335,11 @@ def test_a_scaled_step_supports_a_claim_only_at_a_shared_rate():
 def test_built_in_claims_name_no_learning_rate():
     for file in (CLAIMS_FILE, *list_sweep_claims_files().values()):
         assert not any(map(is_learning_rate, load_claims(file).reference))
+
+
+def test_single_runs_are_compared_at_a_value_that_is_not_the_best():
+    """A search leaves such runs, and the figure of effects compares them."""
+    cells = [("grpo", {LR: 1}, [0.5, 0.52]), ("grpo", {LR: 3}, [0.2])]
+    cells += [("mine", {LR: 1}, [0.6, 0.61]), ("mine", {LR: 3}, [0.35])]
+    difference = Comparisons([make_runs(cells)]).try_compare("mine", "grpo", SCORE, {LR: 3})
+    assert (difference.counts, difference.effect) == ((1, 1), pytest.approx(0.15))
