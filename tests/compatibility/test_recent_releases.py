@@ -1,4 +1,4 @@
-"""Runs of 0.3.0 to 0.9.0: averaged weights, rewards, `step.state`, forks, study and baseline files, tools, evaluations.
+"""Runs of 0.3.0 to 0.10.0: rewards, `step.state`, forks, study and baseline files, tools, evaluations, searches.
 
 `expected/` in each sample has what its release printed. To keep the samples small, finished trials have no
 checkpoint, and only GRPO with seed 0 has its policy. The sweep's run in MLflow lacks its two HTML pages.
@@ -26,7 +26,7 @@ from tests.compatibility.conftest import Stored
 from tests.in_process import own_modules, run_minrl
 
 THREE, FOUR, FIVE, SIX, SEVEN, EIGHT = "d4e887a0", "a9e210c5", "a1388d46", "d7dd3d69", "7bef72cc", "9f0d4606"
-NINE = "e13dc79d"
+NINE, TEN = "e13dc79d", "3cba70c3"
 COMPARISONS = {  # the file in expected/, and the arguments of `minrl compare`
     THREE: {
         **{
@@ -53,6 +53,13 @@ COMPARISONS = {  # the file in expected/, and the arguments of `minrl compare`
         **{f"{name}.compare.json": f"{name} --against grpo" for name in ("fin", "fin.zip")},
         "fin.warm.json": "fin --against grpo --metric warm",
     },
+    TEN: {
+        **{f"{name}.compare.json": f"{name} --against grpo" for name in ("fin", "race", "imp", "outputs")},
+        **{f"{name}.zip.compare.json": f"all.zip:{name} --against grpo" for name in ("fin", "race")},
+        "fin.warm.json": "fin --against grpo --metric warm",
+        "fin.until.json": "fin --against grpo --until 4",
+        "gate.json": "outputs --of wide --against main.json --require 'accuracy >= -0.1'",
+    },
 }
 
 
@@ -61,7 +68,7 @@ def numbers(output: dict) -> dict:
     return {(each["of"], each["metric"]): [each[key] for key in keys] for each in output["comparisons"]}
 
 
-@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX, SEVEN, NINE], indirect=True)
+@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX, SEVEN, NINE, TEN], indirect=True)
 def test_comparisons_keep_their_numbers_and_exit_codes(stored: Stored) -> None:
     for file, arguments in COMPARISONS[stored.release].items():
         done = run_minrl(["compare", *shlex.split(arguments), "--json"], stored.folder, {"HOME": str(stored.folder)})
@@ -69,7 +76,7 @@ def test_comparisons_keep_their_numbers_and_exit_codes(stored: Stored) -> None:
         assert done.returncode == expected["exit_code"], file
         luck = {(each["of"], each["metric"]): each["luck"] for each in found["comparisons"]}
         for name, (difference, interval, *counts) in numbers(expected).items():
-            if luck[name]:  # up to 0.9, the luck in the choice of best values changed only p
+            if luck[name] and stored.release != TEN:  # up to 0.9, the luck in the choice of best values changed only p
                 half_width = np.ptp(numbers(found)[name][1]) / 2
                 assert half_width > np.ptp(interval) / 2
                 difference -= luck[name]
@@ -92,7 +99,7 @@ def test_a_replaced_evaluation_is_the_headline_again_and_the_newer_one_has_a_nam
             assert found[variant] == [pytest.approx(difference), pytest.approx(interval), *counts], (file, variant)
 
 
-@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE], indirect=True)
+@pytest.mark.parametrize("stored", [THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN], indirect=True)
 def test_states_and_notes(stored: Stored) -> None:
     for file in (stored.folder / "expected").glob("*.status.json"):
         found = json.loads(stored.minrl("status", file.name.removesuffix(".status.json"), "--json"))
@@ -121,16 +128,18 @@ def submission(stored: Stored, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
 
 @pytest.mark.parametrize(
     ("stored", "sweep"),
-    [(THREE, "rew"), (THREE, "cmd"), *((release, "fin") for release in COMPARISONS)],
+    [(THREE, "rew"), (THREE, "cmd"), (TEN, "race"), *((release, "fin") for release in COMPARISONS)],
     indirect=["stored"],
 )
 def test_finished_sweeps_are_found_done(submission, sweep: str) -> None:
     submitted = submission(sweep)
-    assert {row.state for row in submitted.rows} == {TrialState.done}
+    assert {row.state for row in submitted.needed_rows} == {TrialState.done}
 
 
 @pytest.mark.parametrize(
-    ("stored", "step"), [(THREE, 11), (FOUR, 10), (SIX, 8), (SEVEN, 8), (EIGHT, 8), (NINE, 10)], indirect=["stored"]
+    ("stored", "step"),
+    [(THREE, 11), (FOUR, 10), (SIX, 8), (SEVEN, 8), (EIGHT, 8), (NINE, 10), (TEN, 2)],
+    indirect=["stored"],
 )
 def test_an_interrupted_trial_resumes_with_its_state(submission, stored: Stored, step: int) -> None:
     submitted = submission("intr")
@@ -195,3 +204,37 @@ def test_training_responses_open(stored: Stored, source: str) -> None:
     study = open_study(stored.folder / source, stored.folder / "runs")
     responses = study.samples("grpo", seeds=[0], training=True, step="all")
     assert responses.groupby("step").size().to_dict() == dict.fromkeys((1, 2, 3, 4), 4 * 4)
+
+
+@pytest.mark.parametrize("stored", [TEN], indirect=True)
+@pytest.mark.parametrize("source", ["race", "all.zip:race"])
+def test_a_search_keeps_its_dropped_and_removed_values(stored: Stored, source: str) -> None:
+    printed = " ".join(stored.minrl("compare", source, "--against", "grpo").split())
+    assert "GRPO, lr=4 after 3 seeds: 0.7 points behind lr=2" in printed
+    assert "counted as searched: lr=1, lr=16 for My method" in printed
+
+
+@pytest.mark.parametrize("stored", [TEN], indirect=True)
+@pytest.mark.parametrize(
+    ("source", "names"),
+    [
+        ("fin", ["Rejection sampling", "Warm sampling"]),
+        ("all.zip:fin", ["Rejection sampling", "Warm sampling"]),
+        ("imp", ["Wide clip"]),
+        ("outputs", ["Wide clip"]),
+    ],
+)
+def test_display_names_are_kept(stored: Stored, source: str, names: list[str]) -> None:
+    printed = stored.minrl("compare", source, "--against", "grpo")
+    assert [name for name in names if name not in printed] == []
+
+
+@pytest.mark.parametrize("stored", [TEN], indirect=True)
+@pytest.mark.parametrize("source", ["runs/fin", "all.zip:fin"])
+def test_token_weights_and_the_responses_of_a_benchmark_open(stored: Stored, source: str) -> None:
+    study = open_study(stored.folder / source, stored.folder / "runs")
+    trained = study.samples("grpo", seeds=[0], training=True, step="all")
+    assert list(trained["token_weights"].map(len)) == list(trained["tokens"])
+    assert np.concatenate(list(trained["token_weights"])).any()
+    responses = study.samples("grpo", seeds=[0], benchmark="warm")
+    assert set(responses["weights"]) == {"averaged", "base"}
