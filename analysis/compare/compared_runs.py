@@ -72,13 +72,17 @@ class ComparedRuns:
             and classify_metric(self.endpoint.key) not in training_categories
         )
 
-    def provenances(self, side: int) -> list[Provenance]:
+    def provenances(self, side: int) -> Sequence[Provenance]:
         """The provenance of each used run of a side: 0 for `of`, 1 for `against`.
 
         Its settings are those with which the compared metric was measured.
         """
+        return self._provenances_by_side[side]
+
+    @cached_property
+    def _provenances_by_side(self) -> list[list[Provenance]]:
         by_run = read_provenance(self.histories.runs)
-        return [self._apply_evaluation(run, by_run[run]) for run in self.sides[side] if run in by_run]
+        return [[self._apply_evaluation(run, by_run[run]) for run in side if run in by_run] for side in self.sides]
 
     def _apply_evaluation(self, run: str, recorded: Provenance) -> Provenance:
         planned = {name: value for name, value in recorded.settings.items() if not name.startswith(REEVALUATED)}

@@ -23,6 +23,7 @@ MASK = "MASKED"  # a plain word in YAML, in overrides, in the shell and in Markd
 _MIN_KNOWN_LENGTH = 3  # a shorter secret would match any text
 _MAX_PLAIN_LENGTH = 256  # a longer value in a text is masked without a look, so that no text is scanned many times
 _MAX_CACHED_LENGTH = 2000  # a prompt is shorter, and a log is longer
+_NUMBER_TYPES = frozenset({int, float, bool, type(None)})
 # In a plan, their keys are labels and no names of settings.
 _LABELLED_SECTIONS = ("variants", "settings.inputs", "evaluations", "trials.evaluations", "trials.results")
 _HASHED_MASK = re.compile(rf"{MASK}-[0-9a-f]{{4,}}")
@@ -68,6 +69,8 @@ def mask_secrets[T](value: T, name: str = "", *, known: Collection[str] = (), on
     ``name: value``. Masked settings are equal only if they differ in nothing but certain secrets. A value below
     ``axes`` names a grid cell, so the mask of a certain secret has a hash there, too.
     """
+    if not known and not only_quoted and _is_plain(value, name):
+        return value
     forms = sorted({form for secret in known for form in _list_encodings(secret)}, key=len, reverse=True)
     if only_quoted and isinstance(value, str):
         return cast(T, _replace_in_text(value, lambda secret, is_certain: MASK, forms, only_quoted))
@@ -125,10 +128,13 @@ def _format_mask(secret: str, is_certain: bool) -> str:
 
 
 def _replace_secrets(value: Any, name: str, replace: _Replace, known: Collection[str]) -> Any:
-    is_short = isinstance(value, int | float | None) or (isinstance(value, str) and len(value) <= _MAX_CACHED_LENGTH)
-    if is_short and not known and not _has_secret(value, name):
-        return value
-    return _search_and_replace(value, name, replace, known)
+    return value if not known and _is_plain(value, name) else _search_and_replace(value, name, replace, known)
+
+
+def _is_plain(value: Any, name: str) -> bool:
+    """Whether it is a single short value without a secret, as most settings are."""
+    is_short = type(value) in _NUMBER_TYPES or (type(value) is str and len(value) <= _MAX_CACHED_LENGTH)
+    return is_short and not _has_secret(value, name)
 
 
 @lru_cache(maxsize=16384, typed=True)  # the trials of a sweep share most settings
