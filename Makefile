@@ -36,7 +36,8 @@ PYTEST = OMP_NUM_THREADS=1 $(BIN)/python -m pytest
 # A file of tests at a time, in the order that tests/conftest.py gives. On two cores: the long tests wait for other programs
 # nearly half of the time, so a third process uses what the cores have left.
 BY_FILE := --dist loadfile --no-loadscope-reorder
-BY_CHANGE = -p tools.thorough_tests -r fE $(if $(SINCE),--since $(SINCE)) $(if $(UNTIL_TIME),--until-time $(UNTIL_TIME))
+# Three processes share the cores, so a test gets twice its usual time.
+BY_CHANGE = -p tools.thorough_tests --timeout 1200 -r fE $(if $(SINCE),--since $(SINCE)) $(if $(UNTIL_TIME),--until-time $(UNTIL_TIME))
 # Creates the environment $(1) if it is missing, checks it, and adds uv. A Python before 3.7 cannot read the script.
 define CREATE_ENVIRONMENT
 @"$(PYTHON)" -c 'import runpy, sys; \

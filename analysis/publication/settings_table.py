@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf, isclose, isfinite
 from pathlib import PurePath
 from typing import Any, NamedTuple
@@ -24,9 +24,11 @@ from minrl.config.differing_settings import select_differing_settings
 from minrl.core import keys
 from minrl.core.masking import mask_secrets
 from minrl.core.values import pluralize
+from minrl.records.plan import EMPTY_PLAN
 
 Settings = Mapping[str, Any]  # those of one run, without the ones that it has not set
 _UNSET = "none"
+_CLIP_RANGE = "Clip range"
 HELD_OUT_DATA = "task.params.eval."
 LR, LR_SCALE = "optim.lr", "optim.lr_scale"
 _AGGREGATIONS: dict[str, str] = {
@@ -73,8 +75,14 @@ class _Description(NamedTuple):
 def list_standard_settings(runs: Runs, table: pd.DataFrame) -> list[SettingRow]:
     """table: the runs of minrl's trainer, by run_id. A setting that no run has recorded is left out."""
     peaks = _read_largest_values(runs, keys.ACTOR_LR, table)
-    by_run = [{**settings, keys.ACTOR_LR: peak} for settings, peak in zip(_read_settings(table), peaks, strict=True)]
+    defaults = _read_function_defaults(runs)
+    by_run = [
+        {**defaults.get(settings.get("trial_id", ""), {}), **settings, keys.ACTOR_LR: peak}
+        for settings, peak in zip(_read_settings(table), peaks, strict=True)
+    ]
     rows = {description.name: _build_row(description, by_run) for description in _DESCRIPTIONS}
+    if any(settings.get("algorithm.loss") for settings in by_run):
+        rows[_CLIP_RANGE] = replace(rows[_CLIP_RANGE], name=f"{_CLIP_RANGE} of the built-in loss")
     for key in _list_differing_keys(runs, table, by_run):
         row = _build_row(_read(_TITLES.get(key, key), key), by_run)
         stated = (rows[description.name] for description in _DESCRIPTIONS if description.covers(key))
@@ -101,6 +109,11 @@ def describe_generated_tokens(runs: Runs, table: pd.DataFrame) -> str:
 def _read_settings(table: pd.DataFrame) -> list[dict[str, Any]]:
     by_run = [{str(key): value for key, value in row.items() if not pd.isna(value)} for row in table.to_dict("records")]
     return [mask_secrets(settings) | {"variant": settings["variant"]} for settings in by_run]
+
+
+def _read_function_defaults(runs: Runs) -> dict[str, dict[str, float]]:
+    plans = (part.plan or EMPTY_PLAN for part in runs.pooled_from or (runs,))
+    return {trial: own for plan in plans for trial, own in plan.get("function_defaults", {}).items()}
 
 
 def _read_largest_values(runs: Runs, key: str, table: pd.DataFrame) -> pd.Series[float]:
@@ -234,7 +247,7 @@ _DESCRIPTIONS = (
     _Description("Dynamic sampling", ("algorithm.rejected",), _describe_dynamic_sampling),
     _read_choice("Advantage baseline", "algorithm.baseline"),
     _read_choice("Advantage normalization", "algorithm.normalize"),
-    _Description("Clip range", ("algorithm.clip_ratio_low", "algorithm.clip_ratio_high"), _describe_clip_range),
+    _Description(_CLIP_RANGE, ("algorithm.clip_ratio_low", "algorithm.clip_ratio_high"), _describe_clip_range),
     _read("KL coefficient", "algorithm.kl_loss_coef"),
     _Description("Loss", ("algorithm.loss_agg_mode",), _describe_aggregation),
 )

@@ -144,6 +144,7 @@ class Plan(TypedDict):
     tuned: NotRequired[StoredTuning]  # absent: it was not tuned
     scheduling: NotRequired[Scheduling]  # absent: the present sweep file decides
     display_names: NotRequired[StoredDisplayNames]  # absent: views show the ids
+    function_defaults: NotRequired[dict[str, dict[str, float]]]  # of the algorithm's functions, by trial id and setting
     tags: NotRequired[dict[str, str]]  # for MLflow
     upload: NotRequired[list[str]]  # the private files of trials that MLflow gets, too
 

@@ -1,6 +1,7 @@
 """Builds the plan that a submission records. `minrl.records.plan.Plan` describes its fields."""
 
 import time
+from math import isfinite
 from uuid import uuid4
 
 from minrl.core.errors import ConfigError
@@ -14,7 +15,7 @@ from minrl.sweeps.planning.evaluations import build_evaluations_entry
 from minrl.sweeps.planning.plan_settings import build_plan_settings
 from minrl.sweeps.planning.retraining import list_retrainings
 from minrl.sweeps.planning.submitted_sweep import describe_scheduling
-from minrl.sweeps.planning.trials import build_plan, build_plan_entries
+from minrl.sweeps.planning.trials import PlannedTrial, build_plan, build_plan_entries
 from minrl.sweeps.running.options import RunOptions
 from minrl.sweeps.running.planned_sweep import PlannedSweep, review_edits
 from minrl.sweeps.running.tried import list_source_plans, list_tried_cells
@@ -45,6 +46,8 @@ def _build_plan_from_file(sweep: PlannedSweep, options: RunOptions, description:
         plan["retrainings"] = retrainings
     review_edits(sweep, trains_here=not options.trains_elsewhere).add_to_plan(plan)
     plan["scheduling"] = describe_scheduling(spec)
+    if defaults := {trial.identity.trial_id: own for trial in trials if (own := _list_function_defaults(trial))}:
+        plan["function_defaults"] = defaults
     if spec.tags:
         plan["tags"] = dict(spec.tags)
     if spec.upload:
@@ -62,6 +65,16 @@ def _build_plan_from_file(sweep: PlannedSweep, options: RunOptions, description:
     finished = {row.trial_id for row in sweep.rows if row.is_trained} & shown  # not those that ran ahead of a search
     plan["earlier_looks"] = list_earlier_looks(previous, plan, finished, list_source_plans(trials))
     return plan
+
+
+def _list_function_defaults(trial: PlannedTrial) -> dict[str, float]:
+    """The numbers in the signatures of its step, advantage and loss. They are not known for earlier code."""
+    defaults = trial.rules.defaults if trial.kept_from is None else {}
+    return {key: value for key, value in defaults.items() if key.startswith("algorithm.") and _is_number(value)}
+
+
+def _is_number(value: object) -> bool:
+    return isinstance(value, int | float) and isfinite(value)
 
 
 def _repeat_plan(sweep: PlannedSweep, resumed: Plan, previous: Plan | None) -> Plan:

@@ -24,6 +24,7 @@ def test_lora_with_a_sleeping_vllm_passes_its_rehearsal(tmp_path: Path, monkeypa
 
 
 @pytest.mark.deepspeed
+@pytest.mark.timeout(1200)
 def test_zero2_in_bfloat16_passes_its_rehearsal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     simulate_in_rehearsals(tmp_path, monkeypatch)
     check_zero2_in_bfloat16(tmp_path, ranks=2)

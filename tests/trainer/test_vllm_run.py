@@ -78,6 +78,7 @@ def undisturbed(tmp_path_factory: pytest.TempPathFactory, tiny_config: Compose, 
 
 
 @pytest.mark.thorough
+@pytest.mark.timeout(2400)  # Triton's interpreter samples each token of a whole run
 def test_a_run_learns_as_with_the_reference_sampler(learned: Mapping[str, TrialRecord]) -> None:
     late = {}
     for backend, record in learned.items():

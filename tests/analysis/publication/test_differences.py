@@ -1,14 +1,22 @@
 """The methods state how the variants differ, and the table has the base model and only benchmarks."""
 
+import json
 from pathlib import Path
 
 import pytest
 
 from minrl import open_study
 from minrl.config.compose import compose, flatten_config
+from minrl.core.files import read_checksummed_json, write_checksummed_json
 from minrl.records.directory import TrialRecord
+from minrl.records.plan import PLAN_FILE
 from minrl.records.reevaluation import read_all_metric_lines
+from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.running.options import RunOptions
+from minrl.sweeps.running.plan_writer import build_submission_plan
+from minrl.sweeps.running.submission import Submission, plan_sweep
 from tests.analysis.publication.reading import Page
+from tests.in_process import own_modules
 from tests.written_sweep import write_sweep
 
 GRPO = ["algorithm=grpo", "task=math", "task.params.train=sums.jsonl", "task.params.eval.gsm8k=gsm.jsonl"]
@@ -16,7 +24,7 @@ LOSS = "trainer.algorithm.methods.cispo:loss"
 # Each variant's setting, and what the methods must call its difference
 CHANGES = {
     "own": ([f"algorithm.loss={LOSS}", "algorithm.loss_params.beta=0.25"], f"function ({LOSS} with beta = 0.25)"),
-    "higher": (["algorithm.clip_ratio_high=0.28"], "clip range (0.8 to 1.28)"),
+    "higher": (["algorithm.clip_ratio_high=0.28"], "clip range of the built-in loss (0.8 to 1.28)"),
     "free": (["algorithm.kl_loss_coef=0"], "KL coefficient (0)"),
     "decay": (["optim.weight_decay=0.5"], "optim.weight_decay (0.5)"),
     "short": (["task.params.instruction=Short."], "task.params.instruction (Short.)"),
@@ -54,3 +62,22 @@ def test_the_table_has_the_base_model_and_a_column_for_each_benchmark(sweep: Pat
     assert "The main result is that on GSM8K." in table.text
     assert "entropy" not in study.publication("grpo").methods()
     assert {"Greedy (%)", "Pass@4 (%)"} < set(Page(study.publication("grpo", details=True).table("md")).rows[0])
+
+
+def test_the_defaults_of_a_custom_function_are_stated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("capped.py").write_text("def loss(batch, cap=1.28, low=0.1):\n    return -batch.logprobs\n")
+    variants = {"grpo": ["algorithm=grpo"], "own": ["algorithm=grpo", "algorithm.loss=capped:loss"]}
+    variants["own"].append("algorithm.loss_params.low=0.3")
+    Path("mine.yaml").write_text(json.dumps({"name": "mine", "variants": variants, "seeds": [0]}))
+    with own_modules():
+        planned = plan_sweep(Submission(load_spec(tmp_path / "mine.yaml"), tmp_path / "planned"))
+        [defaults] = build_submission_plan(planned, RunOptions(), "")["function_defaults"].values()
+        sweep = write_sweep(tmp_path / "runs", variants, 3)
+    by_trial = {f"own-{seed}": defaults for seed in range(3)}
+    write_checksummed_json(
+        sweep / PLAN_FILE, read_checksummed_json(sweep / PLAN_FILE) | {"function_defaults": by_trial}
+    )
+    methods = open_study("mine", sweep.parent).publication("grpo").methods()
+    assert "(capped:loss with cap = 1.28 and low = 0.3)" in methods
+    assert "Clip range of the built-in loss: 0.8 to 1.2" in methods
