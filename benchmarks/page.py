@@ -46,7 +46,7 @@ def format_measured_results(folder: Path) -> str:
     notes: list[str] = []
     titles_by_machine: dict[str, list[str]] = {}
     for part, title in TITLES.items():
-        for name, label in ((part, title), (part + AVX2_SUFFIX, f"{title}, limited to AVX2")):
+        for name, label in ((part, title), (part + AVX2_SUFFIX, f"{title}, AVX2")):
             rows, machine = read_measurements(folder / f"{name}.csv"), read_machine(folder / f"{name}.json")
             if machine is None:
                 continue
