@@ -1,7 +1,6 @@
 """Builds the plan that a submission records. `minrl.records.plan.Plan` describes its fields."""
 
 import time
-from math import isfinite
 from uuid import uuid4
 
 from minrl.core.errors import ConfigError
@@ -19,6 +18,7 @@ from minrl.sweeps.planning.trials import PlannedTrial, build_plan, build_plan_en
 from minrl.sweeps.running.options import RunOptions
 from minrl.sweeps.running.planned_sweep import PlannedSweep, review_edits
 from minrl.sweeps.running.tried import list_source_plans, list_tried_cells
+from minrl.trainer.custom_code.return_values import is_finite_number
 
 
 def build_submission_plan(sweep: PlannedSweep, options: RunOptions, description: str) -> Plan:
@@ -68,13 +68,13 @@ def _build_plan_from_file(sweep: PlannedSweep, options: RunOptions, description:
 
 
 def _list_function_defaults(trial: PlannedTrial) -> dict[str, float]:
-    """The numbers in the signatures of its step, advantage and loss. They are not known for earlier code."""
+    """The default numbers of its step, advantage and loss that no setting changes. Those of kept code are unknown."""
     defaults = trial.rules.defaults if trial.kept_from is None else {}
-    return {key: value for key, value in defaults.items() if key.startswith("algorithm.") and _is_number(value)}
-
-
-def _is_number(value: object) -> bool:
-    return isinstance(value, int | float) and isfinite(value)
+    return {
+        key: value
+        for key, value in defaults.items()
+        if key.startswith("algorithm.") and is_finite_number(value) and trial.recipe.settings.get(key, value) == value
+    }
 
 
 def _repeat_plan(sweep: PlannedSweep, resumed: Plan, previous: Plan | None) -> Plan:

@@ -66,9 +66,9 @@ def test_the_table_has_the_base_model_and_a_column_for_each_benchmark(sweep: Pat
 
 def test_the_defaults_of_a_custom_function_are_stated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    Path("capped.py").write_text("def loss(batch, cap=1.28, low=0.1):\n    return -batch.logprobs\n")
+    Path("capped.py").write_text("def loss(batch, cap=1.28, low=0.1, top=9):\n    return -batch.logprobs\n")
     variants = {"grpo": ["algorithm=grpo"], "own": ["algorithm=grpo", "algorithm.loss=capped:loss"]}
-    variants["own"].append("algorithm.loss_params.low=0.3")
+    variants["own"] += ["algorithm.loss_params.low=0.3", "algorithm.loss_params.top=null"]
     Path("mine.yaml").write_text(json.dumps({"name": "mine", "variants": variants, "seeds": [0]}))
     with own_modules():
         planned = plan_sweep(Submission(load_spec(tmp_path / "mine.yaml"), tmp_path / "planned"))
