@@ -60,7 +60,7 @@ def test_a_part_limited_to_avx2_has_its_own_rows_and_machine(folder: Path) -> No
     page = format_measured_results(folder)
     assert "| 5.0 | 2.0 | 2.50 (2.00 to 3.00) |" in page
     assert "| Long step, toy, AVX2 | processor seconds | 6.0 | 4.0 | 1.50 |" in page
-    assert "AVX2: measured on a slow machine" in page
+    assert "Long step, toy, AVX2: measured on a slow machine" in page
 
 
 def test_what_stands_outside_of_the_marks_is_kept(folder: Path) -> None:
