@@ -28,6 +28,7 @@ from minrl.trainer.recording.trial_ids import compute_trial_id
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.run import run_trial
 from tests.records.sample_rows import read_samples
+from tests.trainer.trial.killed_copy import copy_as_killed
 
 Compose = Callable[..., TrialConfig]
 AT_REST = ("optim.lr=0", "trainer.steps=2")
@@ -342,7 +343,7 @@ def test_a_trial_killed_past_its_checkpoint_takes_the_lost_steps_again_and_keeps
     config, killed = tiny_config(*LONGER), tmp_path / "killed"
     alive = start(config, tmp_path / "alive", bases_dir)
     steps_taken(alive, 4)
-    shutil.copytree(tmp_path / "alive", killed)
+    copy_as_killed(tmp_path / "alive", killed, checkpoint_step=2)
     alive.close()
     record = TrialRecord(killed)
     before = times(record.metric_lines())
@@ -392,7 +393,7 @@ def test_a_trial_whose_directory_is_removed_ends_and_makes_no_other(
 ) -> None:
     trial = start(tiny_config(*LONGER), tmp_path / "trial", bases_dir)
     steps_taken(trial, 2)
-    shutil.rmtree(tmp_path / "trial")
+    (tmp_path / "trial").rename(tmp_path / "trash")  # in one move, because the trial's threads still add files
     with pytest.raises(MachineError, match="trial was removed during training"):
         next(trial)
     assert not (tmp_path / "trial").exists()

@@ -1,7 +1,6 @@
 """Real models play real episodes: their gradient, resuming, and every sampler and engine."""
 
 import json
-import shutil
 from dataclasses import replace
 
 import pyarrow.parquet as pq
@@ -18,6 +17,7 @@ from minrl.trainer.trial.run import run_trial
 from tests.records.sample_rows import read_samples
 from tests.trainer.step.conftest import flat, plain_model
 from tests.trainer.trial.evaluated_again import evaluate_again, read_scores
+from tests.trainer.trial.killed_copy import copy_as_killed
 
 IDENTITY = TrialIdentity("sweep", "variant", 0, "0" * 16)
 
@@ -95,7 +95,7 @@ def test_a_killed_trial_with_a_stateful_tool_resumes_to_the_same_bytes(counter, 
     config = compose([*counter, *method])
     for status in run_trial(config, IDENTITY, tmp_path / "whole", bases_dir, tracking=None):
         if status.step == 3 and status.state == "running":  # what a kill leaves: a checkpoint and a lost step
-            shutil.copytree(tmp_path / "whole", tmp_path / "killed", ignore=shutil.ignore_patterns("alive", ".*"))
+            copy_as_killed(tmp_path / "whole", tmp_path / "killed", checkpoint_step=2)
     whole, resumed = TrialRecord(tmp_path / "whole"), trained([*counter, *method], tmp_path / "killed", bases_dir)
     weights = [(each.path / "policy" / "model.safetensors").read_bytes() for each in (whole, resumed)]
     assert weights[0] == weights[1]
