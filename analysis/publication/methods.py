@@ -20,6 +20,7 @@ from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, is_mean_of_sets
 from minrl.analysis.measures.endpoints import EARLY
 from minrl.analysis.measures.histories import complete_metric_key
+from minrl.analysis.measures.outcomes import is_averaged_weights_key
 from minrl.analysis.measures.statuses import FAILED_STATUSES
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.publication.paper_table import describe_holm_correction
@@ -36,6 +37,8 @@ from minrl.analysis.publication.settings_table import (
     describe_generated_tokens,
     list_program_settings,
     list_standard_settings,
+    lower_title,
+    name_setting_in_words,
 )
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges, has_base_model_per_seed, list_base_seeds
@@ -129,7 +132,7 @@ def _describe_differences(results: PublicationResults) -> Iterator[str]:
         name, baseline = results.name_variant(variant), results.name_variant(variants[0])
         shared = [row for row in rows if {variant, variants[0]} <= row.by_variant.keys()]
         changes = [
-            f"{_lower_first(row.name)} ({row.by_variant[variant]})"
+            f"{lower_title(row.name)} ({row.by_variant[variant]})"
             for row in shared
             if row.by_variant[variant] != row.by_variant[variants[0]]
         ]
@@ -137,11 +140,6 @@ def _describe_differences(results: PublicationResults) -> Iterator[str]:
             yield f"{name} differs from {baseline} in {join_with_conjunction(changes)}."
         else:
             yield f"{name} has {'the same settings as' if shared else 'another trainer than'} {baseline}."
-
-
-def _lower_first(name: str) -> str:
-    """``clip range`` for ``Clip range``. ``KL coefficient`` and ``LoRA`` stay."""
-    return name.lower() if name == name.capitalize() else name
 
 
 def _select_trained_runs(results: PublicationResults) -> pd.DataFrame:
@@ -276,6 +274,7 @@ def _describe_endpoints(results: PublicationResults) -> Iterator[str]:
         main_word = "main " if results.evaluations else ""
         subject = f"parts of the {main_word}benchmark" if results.has_parts else f"{main_word}benchmarks"
         yield f"The {subject} are {benchmark_list}.{weights}"
+    yield from _describe_weight_average(results)
     yield from _describe_evaluation_size(results, (main or columns)[0])
     if side := [column.name for column in results.described if column.role == "side"]:
         yield f"We also report the {join_with_conjunction(side, 'and the')}, without a test."
@@ -317,6 +316,19 @@ def _describe_benchmark(results: PublicationResults, name: str) -> str:
         if (text := _format_distinct_values(table, f"{key}.{name}"))
     ]
     return results.name_benchmark(name) + (f" ({', '.join(settings)})" if settings else "")
+
+
+def _describe_weight_average(results: PublicationResults) -> Iterator[str]:
+    """Defines the averaged weights, if a reported score is theirs."""
+    metrics = results.comparisons.runs.metrics
+    if not any(is_averaged_weights_key(difference.definition.key) for difference in results.differences):
+        return
+    is_power = (metrics["key"] == keys.AVERAGE_POWER) & metrics["run_id"].isin(_select_trained_runs(results).index)
+    if power := _format_distinct_values(metrics[is_power], "value"):
+        yield (
+            "The averaged weights are a weighted mean of the trained parameters over all steps, in which the "
+            f"first fraction x of the steps has the total weight x to the power of {power}."
+        )
 
 
 def _describe_evaluation_size(results: PublicationResults, column: EndpointColumn) -> Iterator[str]:
@@ -400,13 +412,15 @@ def _describe_best_values(results: PublicationResults) -> Iterator[str]:
         tried = {name: values for name, values in choice.ever_tried.items() if len(values) > 1}
         reported = "the best value"
         if choice.rivals.removed:  # the user has chosen
-            reported = " and ".join(f"{name} = {format_setting_value(choice.kept.get(name))}" for name in tried)
+            reported = " and ".join(
+                f"{name_setting_in_words(key)} = {format_setting_value(choice.kept.get(key))}" for key in tried
+            )
         by_text.setdefault(f"we tuned {_format_search_space(tried)}, and report {reported}", []).append(variant)
     for text, variants in by_text.items():
         yield f"For {results.join_variants(variants)}, {text}."
     has_scale = any(LR_SCALE in choice.ever_tried for choice in _list_searched_variants(results).values())
     if has_scale and (rate := _format_distinct_values(_select_standard_runs(results), LR)):
-        yield f"The learning rate is {LR_SCALE} times {rate}."
+        yield f"The learning rate is {rate} times its multiplier (lr_scale)."
     faults = [read_fault(value) for value in list_dropped_values(results.comparisons.runs)]
     if None in faults:
         yield (
@@ -426,7 +440,8 @@ def _list_searched_variants(results: PublicationResults) -> dict[str, VariantCho
 
 def _format_search_space(over: Mapping[str, Sequence[Any]]) -> str:
     return " and ".join(
-        f"{key} over {join_with_conjunction(map(format_setting_value, values))}" for key, values in over.items()
+        f"{name_setting_in_words(key)} over {join_with_conjunction(map(format_setting_value, values))}"
+        for key, values in over.items()
     )
 
 
@@ -451,7 +466,7 @@ def _describe_tuning(results: PublicationResults) -> Iterator[str]:
                     ).append(str(variant))
                 chosen = [f"{value} for {results.join_variants(names)}" for value, names in by_value.items()]
                 text = "; ".join(chosen) if len(chosen) > 1 else f"{next(iter(by_value))} for all of them"
-                yield f"The chosen {key} is {text}."
+                yield f"For {name_setting_in_words(key)}, we chose {text}."
     if records:
         yield TUNED_VERDICT_LIMIT
 

@@ -28,7 +28,7 @@ from minrl.records.plan import EMPTY_PLAN
 
 Settings = Mapping[str, Any]  # those of one run, without the ones that it has not set
 _UNSET = "none"
-_CLIP_RANGE = "Clip range"
+_CLIP_RANGE, _LEARNING_RATE = "Clip range", "Learning rate"
 HELD_OUT_DATA = "task.params.eval."
 LR, LR_SCALE = "optim.lr", "optim.lr_scale"
 _AGGREGATIONS: dict[str, str] = {
@@ -40,6 +40,7 @@ _AGGREGATIONS: dict[str, str] = {
 
 # The words for settings that get a row only if they differ. The others stand under their names.
 _TITLES = {
+    LR_SCALE: "Learning rate multiplier",
     "algorithm.sign": "Trained advantages",
     "algorithm.keep_all_correct": "Use of all-correct groups",
     "algorithm.keep_all_wrong": "Use of all-wrong groups",
@@ -96,6 +97,18 @@ def list_program_settings(table: pd.DataFrame) -> list[SettingRow]:
     by_run = _read_settings(table)
     columns = sorted({key for settings in by_run for key in settings if name_setting_column(key) != key})
     return [_build_row(_read(name_setting_column(column), column), by_run) for column in columns]
+
+
+def name_setting_in_words(key: str) -> str:
+    """``the KL coefficient`` for ``algorithm.kl_loss_coef``. A setting without a row of its own keeps its key."""
+    titles = {description.keys[0]: description.name for description in _DESCRIPTIONS if len(description.keys) == 1}
+    title = {**titles, **_TITLES, LR: _LEARNING_RATE}.get(key)
+    return f"the {lower_title(title)}" if title else key
+
+
+def lower_title(name: str) -> str:
+    """``clip range`` for ``Clip range``. ``KL coefficient`` and ``LoRA`` stay."""
+    return name.lower() if name == name.capitalize() else name
 
 
 def describe_generated_tokens(runs: Runs, table: pd.DataFrame) -> str:
@@ -239,7 +252,7 @@ _DESCRIPTIONS = (
     _read("Temperature in evaluation", "evaluation.temperature", "rollout.temperature"),
     _read("Updates per step", "trainer.updates_per_step"),
     _read("Optimizer", "optim.optimizer"),
-    _Description("Learning rate", (LR, LR_SCALE), _describe_learning_rate),
+    _Description(_LEARNING_RATE, (LR, LR_SCALE), _describe_learning_rate),
     _Description("Learning rate schedule", ("optim.schedule", "optim.warmup_updates"), _describe_schedule),
     _describe_function("Custom step function", "algorithm.step"),
     _describe_function("Custom advantage function", "algorithm.advantage"),

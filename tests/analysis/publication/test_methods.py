@@ -29,9 +29,10 @@ def test_a_tuned_sweep_on_a_real_model() -> None:
         text,
         *("SmolLM2-135M-Instruct", "10 runs (seeds 0-9)", "steps: 50", "Prompts per step: 16", "per prompt: 4"),
         *("is the held-out accuracy", "8 responses to each of 256", "paired t test", "Holm", "4 comparisons"),
-        *("optim.lr_scale over 0.333, 1 and 3", "seed 1000", "excluded no runs"),
+        *("the learning rate multiplier over 0.333, 1 and 3", "seed 1000", "excluded no runs"),
     )
     assert "recorded" not in text
+    assert "averaged weights" not in text, "these runs have none"
     assert text.count("\n\n") == 1, "a paragraph, and the settings"
 
 

@@ -84,6 +84,8 @@ def test_each_sentence_follows_from_the_folders(sweep: Path) -> None:
         "The main endpoint is the held-out accuracy of averaged weights.",
         "We also report the late training accuracy, the late entropy, the late KL to the base and the held-out "
         "accuracy of last weights.",
+        "The averaged weights are a weighted mean of the trained parameters over all steps, in which the first "
+        f"fraction x of the steps has the total weight x to the power of {logged[keys.AVERAGE_POWER]:g}.",
         f"The evaluation after training sampled {responses} responses to each of "
         f"{logged['final/all/problems']:.0f} held-out problems.",
         f"We also report the greedy accuracy of averaged weights and the held-out pass@{responses} of averaged "
@@ -137,7 +139,8 @@ def test_failed_trials_best_values_and_further_evaluations_follow_from_the_folde
     assert table["Learning rate"] == f"{logged[best][0][keys.ACTOR_LR]:g}"
     assert table["Tokens generated in a run's training"] == f"{min(tokens):,.0f} to {max(tokens):,.0f}"
     text = " ".join(sentences)
-    assert "we tuned optim.lr_scale over 1, 3 and 9" in text
+    assert "we tuned the learning rate multiplier over 1, 3 and 9" in text
+    assert "optim." not in text
     assert f"held-out accuracy: {best} for both " in text
     assert "diverged" not in text
     caption = open_study("mine", tmp_path).publication("old").table("md")
