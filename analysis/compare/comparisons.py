@@ -50,10 +50,12 @@ from minrl.analysis.runs.pool import pool_sweeps
 from minrl.analysis.runs.tuning import has_tuning_runs, list_tuned_variants, reject_tuning_runs
 from minrl.analysis.runs.untrained import add_untrained_variant
 from minrl.core.errors import ConfigError
+from minrl.core.values import join_truncated
 
 __all__ = ["Comparisons", "NoPairError", "PairedDifference", "compare_variants"]
 
 Side = str | tuple[str, ...]  # a variant, or the mean of several
+_MAX_NAMED_METRICS = 8
 
 
 class NoPairError(ConfigError):
@@ -88,13 +90,13 @@ def compare_variants(
     choose_by = None if endpoint == STEADY_SCORE else endpoint
     comparisons = Comparisons(sources, variants, at, accept, budget, unpaired=unpaired, choose_by=choose_by)
     runs = comparisons.runs
-    if (
-        endpoint in END_SCORE_ALIASES
-        and not runs.has_standard_metrics
-        and not is_logged(END_SCORE, runs.logged)
-        and len(headline_names := choose_headline_endpoints(runs)) == 1
-    ):
-        [endpoint] = headline_names
+    if endpoint in END_SCORE_ALIASES and not runs.has_standard_metrics and not is_logged(END_SCORE, runs.logged):
+        headlines = choose_headline_endpoints(runs)
+        if len(headlines) == 1:
+            [endpoint] = headlines
+        elif candidates := headlines or sorted(runs.logged):
+            names = join_truncated(candidates, _MAX_NAMED_METRICS)
+            raise ConfigError(f"these runs have no single main metric: set endpoint to one of {names}")
     return comparisons.difference(of, against, endpoint)
 
 

@@ -121,3 +121,13 @@ def test_imported_runs_are_found_by_their_name(scores: pd.DataFrame, minrl) -> N
     assert "by 5.0 points" in minrl("compare", "mine", "--against", "old").stdout
     with pytest.raises(ConfigError, match="exists"):
         import_runs(scores, "mine")
+
+
+@pytest.mark.parametrize("names", [("reward_code", "reward_math"), ("bar", "foo")])
+def test_a_comparison_without_one_main_metric_names_the_candidates(scores: pd.DataFrame, names) -> None:
+    first, second = names
+    curves = pd.concat([scores.assign(step=step) for step in range(1, 5)]).rename(columns={"accuracy": first})
+    study = open_study(curves.assign(**{second: 1 - curves[first]}))
+    with pytest.raises(ConfigError, match=f"no single main metric: set endpoint to one of {first}, {second}"):
+        study.compare("new", "old")
+    assert study.compare("new", "old", second).effect == pytest.approx((OLD - NEW).mean())
