@@ -36,8 +36,9 @@ PYTEST = OMP_NUM_THREADS=1 $(BIN)/python -m pytest
 # A file of tests at a time, in the order that tests/conftest.py gives. On two cores: the long tests wait for other programs
 # nearly half of the time, so a third process uses what the cores have left.
 BY_FILE := --dist loadfile --no-loadscope-reorder
+IN_TIME = -p tools.thorough_tests -r fE $(if $(SINCE),--since $(SINCE)) $(if $(UNTIL_TIME),--until-time $(UNTIL_TIME))
 # Three processes share the cores, so a test gets twice its usual time.
-BY_CHANGE = -p tools.thorough_tests --timeout 1200 -r fE $(if $(SINCE),--since $(SINCE)) $(if $(UNTIL_TIME),--until-time $(UNTIL_TIME))
+BY_CHANGE = $(IN_TIME) --timeout 1200
 # Creates the environment $(1) if it is missing, checks it, and adds uv. A Python before 3.7 cannot read the script.
 define CREATE_ENVIRONMENT
 @"$(PYTHON)" -c 'import runpy, sys; \
@@ -135,7 +136,7 @@ test-fast: $(DEVELOP) ## All tests that start no Ray, browser or server
 	@$(PYTEST) -n 2 $(BY_FILE) --durations 5 -m "not ($(SLOW) or vllm or $(ELSEWHERE))$(REMAINING)"
 
 test-long: $(DEVELOP) ## The tests that take long, those with DeepSpeed (g++), and tests/upstream
-	$(PYTEST) -n 3 $(BY_FILE) --durations 10 -m "($(SLOW)) and not (vllm or $(ELSEWHERE))$(CHOSEN)$(REMAINING)"
+	$(PYTEST) -n 3 $(BY_FILE) $(if $(UNTIL_TIME),$(IN_TIME)) --durations 10 -m "($(SLOW)) and not (vllm or $(ELSEWHERE))$(CHOSEN)$(REMAINING)"
 
 # Those with vLLM need GPU_VENV, which `make test-vllm` creates.
 test-thorough: $(DEVELOP) ## The thorough tests of your change (SINCE=COMMIT), then others (until UNTIL_TIME, as from date +%s)

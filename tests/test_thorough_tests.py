@@ -31,6 +31,12 @@ def commit(folder: Path, files: dict[str, str], day: int) -> None:
         subprocess.run([*git, *arguments], check=True, env=env)
 
 
+def run_pytest(folder: Path, *options: str) -> str:
+    command = [sys.executable, "-m", "pytest", "-p", "tools.thorough_tests", *options]
+    env = os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    return subprocess.check_output(command, cwd=folder, env=env, text=True)
+
+
 def list_needed(folder: Path, since=None) -> list[str]:
     change = read_change(folder, since)
     return [test.stem for test in change.order(list(map(PurePosixPath, TESTS))) if change.rate_closeness(test)]
@@ -70,9 +76,15 @@ def test_each_file_gets_its_turn(tmp_path: Path) -> None:
 def test_the_summary_names_what_had_no_time(tmp_path: Path, until, result) -> None:
     commit(tmp_path, TESTS | CODE, day=1)
     commit(tmp_path, {"analysis/tables.py": ""}, day=5)
-    command = [sys.executable, "-m", "pytest", "-p", "tools.thorough_tests", f"--until-time={until}"]
-    env = os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    output = subprocess.check_output(command, cwd=tmp_path, env=env, text=True)
+    output = run_pytest(tmp_path, f"--until-time={until}")
     assert result in output
     assert ("1 of tests/analysis/test_tables.py: the change needs them" in output) is (until == 0)
     assert ("1 of tests/trainer/test_loop.py\n" in output) is (until == 0)
+
+
+@pytest.mark.parametrize(("mark", "first"), [("thorough", "test_loop"), ("long", "test_tables")])
+def test_only_thorough_tests_are_sorted_by_the_change(tmp_path: Path, mark, first) -> None:
+    marked = {name: f"import pytest\npytestmark = pytest.mark.{mark}\n{text}" for name, text in TESTS.items()}
+    commit(tmp_path, marked | CODE, day=1)
+    commit(tmp_path, {"trainer/loop.py": ""}, day=5)
+    assert f"/{first}.py::" in run_pytest(tmp_path, "--collect-only", "-q").splitlines()[0]
