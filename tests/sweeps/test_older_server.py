@@ -19,6 +19,7 @@ from minrl import open_study
 from minrl.analysis.runs.stores.client import ClientStore
 from minrl.core import keys
 from minrl.sweeps.planning.ledger import read_ledger
+from tests.conftest import ROOT
 from tests.records.tracking.conftest import mlflow_server  # noqa: F401
 from tests.sweeps.conftest import SECOND_LONG, start_minrl
 from tests.sweeps.same_trials import assert_mirror_is_whole
@@ -35,8 +36,10 @@ def server(mlflow_server, tmp_path_factory):  # noqa: F811
     python = os.environ.get("MINRL_MLFLOW_2_PYTHON")
     if python is None:
         python = str(folder / "venv" / "bin" / "python")
-        subprocess.run([sys.executable, "-m", "venv", folder / "venv"], check=True)
-        subprocess.run([python, "-m", "pip", "install", *PACKAGES], check=True)
+        subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder / "venv"], check=True)
+        (folder / "overrides.txt").write_text("pyarrow")  # those that it allows have no build for this Python
+        install = [sys.executable, ROOT / "tools" / "run_uv.py", "pip", "install", "--python", python]
+        subprocess.run([*install, "--overrides", "overrides.txt", *PACKAGES], cwd=folder, check=True)
     with mlflow_server(f"sqlite:///{folder}/mlflow.db", folder / "files", python=python) as uri:
         yield uri
 
