@@ -40,6 +40,7 @@ _AGGREGATIONS: dict[str, str] = {
 
 # The words for settings that get a row only if they differ. The others stand under their names.
 _TITLES = {
+    LR: "Unscaled learning rate",
     LR_SCALE: "Learning rate multiplier",
     "algorithm.sign": "Trained advantages",
     "algorithm.keep_all_correct": "Use of all-correct groups",

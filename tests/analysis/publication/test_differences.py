@@ -28,7 +28,10 @@ CHANGES = {
     "free": (["algorithm.kl_loss_coef=0"], "KL coefficient (0)"),
     "decay": (["optim.weight_decay=0.5"], "optim.weight_decay (0.5)"),
     "short": (["task.params.instruction=Short."], "task.params.instruction (Short.)"),
-    "scaled": (["optim.lr_scale=2", "optim.lr=5e-5"], "optim.lr (5e-05) and optim.lr_scale (2)"),
+    "scaled": (
+        ["optim.lr_scale=2", "optim.lr=5e-5"],
+        "unscaled learning rate (5e-05) and learning rate multiplier (2)",
+    ),
 }
 
 
