@@ -203,7 +203,7 @@ def build_brief(
         _explain_unclear_intervals(main),
         _describe_other_lengths(main),
         token_caveat,
-        _explain_missing_token_test(comparisons, main[0]),
+        *_explain_missing_token_tests(comparisons, main[0]),
         _summarize_other_metrics([column for column in others if column.endpoint not in TRAINING_HEADINGS], main[0]),
     ]
     step = choose_most_urgent_step(comparisons, ranked)
@@ -466,13 +466,13 @@ def _list_unanswered(comparisons: Comparisons, columns: Sequence[ResultColumn], 
     return list(filter(None, (describe_unanswered(comparisons, column, against) for column in results)))
 
 
-def _explain_missing_token_test(comparisons: Comparisons, main: EndpointColumn) -> str | None:
-    """Why a variant with a much higher or lower cost has no test at equal tokens."""
+def _explain_missing_token_tests(comparisons: Comparisons, main: EndpointColumn) -> Iterator[str]:
+    """Why each variant with a much higher or lower cost has no test at equal tokens."""
     differences = [ranked.difference for ranked in main.ranked if ranked.difference.is_tested]
     for ranked in rank_costly_at_equal_tokens(comparisons, differences, main.endpoint).values():
         if ranked.difference.failure:
-            return f"There is no test at equal tokens, because {ranked.difference.untested}."
-    return None
+            name = _format_side_name(ranked.difference, 0)
+            yield f"{name} has no test at equal tokens, because {ranked.difference.untested}."
 
 
 def _has_unpaired_seeds(difference: PairedDifference) -> bool:

@@ -86,3 +86,12 @@ def test_a_large_cost_stands_next_to_each_verdict_even_without_a_test_at_equal_t
     for text in (*texts, repr(study.compare("d", "grpo"))):
         assert ("times the generated tokens" in text) == (cost == 4), text
     assert ("evaluate d after every step" in repr(brief)) == ((cost, every) == (4, 6))
+
+
+def test_each_variant_without_a_test_at_equal_tokens_gets_its_advice():
+    caveats = study_of(["d", "c", "dc"], every=6).table("grpo").brief.caveats
+    advised = [line for line in caveats if "no test at equal tokens" in line]
+    assert sorted((line.split()[0], line.rpartition(": ")[2]) for line in advised) == [
+        ("d", "evaluate d after every step."),
+        ("dc", "evaluate dc after every step."),
+    ]
