@@ -82,9 +82,8 @@ def test_the_summary_names_what_had_no_time(tmp_path: Path, until, result) -> No
     assert ("1 of tests/trainer/test_loop.py\n" in output) is (until == 0)
 
 
-@pytest.mark.parametrize(("mark", "first"), [("thorough", "test_loop"), ("long", "test_tables")])
-def test_only_thorough_tests_are_sorted_by_the_change(tmp_path: Path, mark, first) -> None:
-    marked = {name: f"import pytest\npytestmark = pytest.mark.{mark}\n{text}" for name, text in TESTS.items()}
-    commit(tmp_path, marked | CODE, day=1)
-    commit(tmp_path, {"trainer/loop.py": ""}, day=5)
+@pytest.mark.parametrize(("edited", "first"), [("trainer/loop.py", "test_loop"), ("analysis/tables.py", "test_tables")])
+def test_the_tests_of_the_change_run_first(tmp_path: Path, edited, first) -> None:
+    commit(tmp_path, TESTS | CODE, day=1)
+    commit(tmp_path, {edited: ""}, day=5)
     assert f"/{first}.py::" in run_pytest(tmp_path, "--collect-only", "-q").splitlines()[0]

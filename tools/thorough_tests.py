@@ -1,10 +1,10 @@
-"""A plugin for pytest that runs the thorough tests of a change first, and then others until its time is over.
+"""A plugin for pytest that runs the tests of a change first, and then others until its time is over.
 
     python -m pytest -p tools.thorough_tests -m thorough [--since COMMIT] [--until-time SECONDS_SINCE_THE_EPOCH]
 
 A change needs a file of tests if it edits that file, or the code of its folder: `tests/` has the same folders as the
 code. It also needs those that use a library whose version it changes. The other files take turns from day to day.
-The summary names what was left out. Tests without the mark keep their order, and only get the time limit.
+The summary names what was left out.
 """
 
 import re
@@ -123,7 +123,7 @@ def _read_configured_change(config: pytest.Config) -> Change:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     files = {item: PurePosixPath(item.path.relative_to(config.rootpath)) for item in items}
     order = _read_configured_change(config).order(set(files.values()))
-    items.sort(key=lambda item: order.index(files[item]) if item.get_closest_marker("thorough") else -1)
+    items.sort(key=lambda item: order.index(files[item]))
 
 
 @pytest.hookimpl(tryfirst=True)
