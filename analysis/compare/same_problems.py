@@ -16,7 +16,7 @@ from minrl.analysis.compare.conditions import (
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.provenance import read_hashed_problem_ids, read_problem_set_hashes
 from minrl.analysis.measures.benchmarks import MEAN_OF_SETS
-from minrl.analysis.measures.evaluation_settings import PROBLEM_SET_WORDS, is_problem_count
+from minrl.analysis.measures.evaluation_settings import PROBLEM_SET_WORDS, is_data_file, is_problem_count
 from minrl.analysis.measures.headlines import infer_better_direction
 from minrl.analysis.measures.metric_aliases import split_into_word_set
 from minrl.analysis.measures.name_words import BENCHMARK_NAME
@@ -191,7 +191,8 @@ def is_problem_set_setting(setting: str) -> bool:
 
 def _setting_selects_problems(runs: ComparedRuns, name: str) -> bool:
     if not runs.has_standard_settings:
-        return runs.is_held_out and is_problem_set_setting(name) and not is_problem_count(name)
+        names_problems = is_problem_set_setting(name) or (runs.are_evaluations and is_data_file(name))
+        return runs.is_held_out and names_problems and not is_problem_count(name)
     if name == "heldout":
         return runs.endpoint.key.startswith("val/")
     if name == MEAN_OF_SETS:

@@ -102,6 +102,7 @@ _LENGTH_LIMIT = re.compile(
     r"|max_len(gth)?",
     re.IGNORECASE,
 )
+_DATA_FILE = re.compile(r"(.*[/.])?data(_?(paths?|files?|names?))?", re.IGNORECASE)
 _MODEL_SETTING = re.compile(
     r"(.*[/.])?(model|pretrained|peft|(model|lora)[._](path|dir|name_or_path)|(checkpoint|ckpt|adapter)(_?(path|dir))?)",
     re.IGNORECASE,
@@ -135,9 +136,15 @@ def is_model_setting(name: str) -> bool:
 
 
 @lru_cache(10_000)
+def is_data_file(name: str) -> bool:
+    """Whether a setting names data: that of training in a training log, the problems in an evaluation."""
+    return _matches_words(_DATA_FILE, name) and not split_into_word_set(name) & {"train", "training"}
+
+
+@lru_cache(10_000)
 def may_affect_score(name: str) -> bool:
     """Whether a study keeps this setting for each run, to show what its scores have measured."""
-    checks = (is_evaluation_setting, is_sampling_setting, is_length_limit, is_model_setting)
+    checks = (is_evaluation_setting, is_sampling_setting, is_length_limit, is_model_setting, is_data_file)
     return name == EVALUATED_MODEL or any(check(name) for check in checks)
 
 

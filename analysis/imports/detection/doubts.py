@@ -1,13 +1,18 @@
 """Collects the open questions about a reading, each of which makes the study a draft."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 import numpy as np
 
 from minrl.analysis.imports.detection.families import FamilySelection
-from minrl.analysis.imports.detection.name_doubts import check_variant_names, check_variant_words
-from minrl.analysis.imports.detection.parts import GENERIC_KINDS, FileFamily, FilePart
+from minrl.analysis.imports.detection.name_doubts import (
+    check_file_names,
+    check_file_words,
+    check_variant_names,
+    check_variant_words,
+)
+from minrl.analysis.imports.detection.parts import GENERIC_KINDS, FileFamily, FilePart, FoundPiece
 from minrl.analysis.imports.detection.sources import SourceContents
 from minrl.analysis.imports.formats.sheet import NoNumbersError, format_relative_path
 from minrl.analysis.imports.groups import common_prefix_length, group_into_lists, group_into_sets
@@ -15,9 +20,10 @@ from minrl.analysis.imports.pieces import ImportDoubt
 from minrl.analysis.imports.scores import equal_up_to_rounding
 from minrl.analysis.imports.study import ImportedStudy, StudyCell
 from minrl.analysis.imports.summary import find_main_metrics
-from minrl.analysis.measures.headlines import may_be_same_result
+from minrl.analysis.measures.headlines import MetricCategory, may_be_same_result
 from minrl.analysis.measures.name_words import (
     HELD_OUT_WORDS,
+    get_metric_priority,
     has_word,
     is_accuracy_metric,
     is_benchmark_accuracy,
@@ -44,10 +50,11 @@ def collect_detection_doubts(
         doubts += [*family.doubts, *(doubt for part in family.parts for doubt in part.doubts)]
     doubts += _check_skipped_results(study, selection)
     doubts += _check_unreadable_files(contents, main)
-    if options.variant is None and options.pattern is None:
-        doubts += _check_variant_names(study, main)
     if options.pattern is None:
         doubts += _check_resumed_logs(study)
+        if options.variant is None:
+            doubts += _check_variant_names(study, main)
+        doubts += check_file_words(_list_trained_pieces(study, main))
     if not options.metrics:
         doubts += _check_main_metric(study, main)
     for axis in guessed_axes:
@@ -84,12 +91,18 @@ def _check_variant_names(study: ImportedStudy, main: FileFamily) -> Iterator[Imp
         columns = sorted(key for key in main.metrics if is_method_name(key) and "loss" not in key.lower())
         if len(columns) > 1 and len(main.variants) == 1:
             yield ImportDoubt(f"are {join_truncated(columns, 3)} metrics of one run, or variants (--variant columns)?")
-    references = {cell.variant for cell in study.cells if cell.is_reference}
-    pieces = [piece for piece in main.pieces if piece.variant not in references]
+    pieces = _list_trained_pieces(study, main)
     are_stated = all({"variant", "seed"} <= part.roles.keys() for part in main.parts)
-    yield from check_variant_words(pieces, are_stated)
+    yield from (of_words := list(check_variant_words(pieces, are_stated)))
     if not are_stated:
         yield from check_variant_names(pieces)
+        if not of_words and main.parts[0].kind in GENERIC_KINDS:  # a tool names its files after the model
+            yield from check_file_names(pieces)
+
+
+def _list_trained_pieces(study: ImportedStudy, main: FileFamily) -> list[FoundPiece]:
+    references = {cell.variant for cell in study.cells if cell.is_reference}
+    return [piece for piece in main.pieces if piece.variant not in references]
 
 
 def _check_resumed_logs(study: ImportedStudy) -> Iterator[ImportDoubt]:
@@ -142,6 +155,7 @@ def _check_main_metric(study: ImportedStudy, main: FileFamily) -> Iterator[Impor
     if lacking := variants - variants_by_name[study.names.get(rarest, rarest)]:
         question = f"only {len(variants - lacking)} of {len(variants)} variants have {rarest}."
         yield ImportDoubt(f"{question} Is another --metric the result?", tuple(sorted(lacking)), is_of_headline=True)
+    yield from _check_unshared_held_out_results(study, keys, variants)
     if main.parts[0].kind not in GENERIC_KINDS:  # a format defines its metrics
         return
     common = [key for key, key_variants in variants_by_key.items() if 2 * len(key_variants) > len(variants)]
@@ -156,6 +170,27 @@ def _check_main_metric(study: ImportedStudy, main: FileFamily) -> Iterator[Impor
             question = f"is {keys[0]} the result, or {other}? Name one with --metric."
             yield ImportDoubt(question, is_of_headline=True, ambiguous=ambiguous)
             return
+
+
+def _check_unshared_held_out_results(
+    study: ImportedStudy, main_keys: Sequence[str], variants: Collection[str]
+) -> Iterator[ImportDoubt]:
+    """Asks if the main result is one of training only because the variants name their held-out results differently."""
+
+    def is_held_out(key: str) -> bool:
+        return get_metric_priority(study.names.get(key, key)) <= MetricCategory.held_out_reward
+
+    if any(map(is_held_out, main_keys)):
+        return
+    cells = (cell for cell in study.cells if cell.variant in variants)
+    by_variant = {cell.variant: key for cell in cells for key in reversed(cell.run.metrics) if is_held_out(key)}
+    if len(set(by_variant.values())) > 1 and 2 * len(by_variant) > len(variants):
+        listed = join_truncated([f"{variant}: {key}" for variant, key in by_variant.items()], 3, "; ")
+        question = (
+            f"the variants have different held-out results ({listed}). Are these one metric (name them in a study "
+            f"file), or is {main_keys[0]} of training the result (--metric)?"
+        )
+        yield ImportDoubt(question, is_of_headline=True, ambiguous=("accuracy",))
 
 
 def _check_left_out_benchmarks(

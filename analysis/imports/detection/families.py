@@ -118,7 +118,9 @@ def _align_family_to_study(family: FileFamily, used: Sequence[FileFamily]) -> st
     # Repeats may be numbered by their order, so a missing one would shift the results of the others.
     has_gaps = any(piece.is_numbered and seeds[piece.variant] != study_seeds[piece.variant] for piece in aligned)
     if not is_new_source and (has_gaps or not all(piece.run_key in by_run for piece in aligned)):
-        return "other runs" if any(map(is_result_metric, family.metrics)) else SkipReason.NO_NUMBERS
+        if not (results := set(filter(is_result_metric, family.metrics))):
+            return SkipReason.NO_NUMBERS
+        return "other runs" if results & used[0].metrics else "other runs and metrics"
     if not is_new_source and family.parts[0].kind == "markdown" != used[0].parts[0].kind:
         return "other values"
     if {tuple(piece.axes) for piece in aligned} != {tuple(piece.axes) for piece in pieces}:

@@ -7,8 +7,11 @@ from minrl.analysis.imports.detection.names import CONDITION, SEED, SHORT_SEED, 
 from minrl.analysis.imports.detection.parts import FileFamily, FoundPiece
 from minrl.analysis.imports.groups import group_into_lists, group_into_sets
 from minrl.analysis.imports.pieces import ImportDoubt
+from minrl.analysis.imports.study_file.auto_names import has_several_benchmarks
+from minrl.analysis.measures.metric_aliases import is_time_metric
 from minrl.analysis.measures.name_words import (
     BENCHMARK_NAME,
+    METRIC_WORD,
     TRAINING_SEED_COLUMNS,
     WORD_END,
     WORD_START,
@@ -24,6 +27,7 @@ _STATE_IT = "State it with --pattern."
 _MAX_SINGLE_RUN_VARIANTS = 20  # variants with one run each; few studies train as many methods
 _WORD_SEPARATOR = re.compile(r"[_/ ]+|(?<!\de)-|(?<=po)(?=\d)")  # also that in grpo2
 _SPLIT = re.compile(f"{WORD_START}(?:val|valid|validation|dev|test|ood){WORD_END}", re.IGNORECASE)
+_CHECKPOINT = re.compile(f"{WORD_START}(?:best(?![-_]?of)|last|final|ema){WORD_END}", re.IGNORECASE)
 _EVALUATION_SEED = re.compile(
     WORD_START + r"(?:eval|evaluation|test|sample|sampling|gen|generation|decode|decoding|inference|fewshot)[-_ ]?seed",
     re.IGNORECASE,
@@ -33,10 +37,10 @@ _SHARD = re.compile(
     WORD_START + r"(?:rank[-_]?0*[01]|(?:shard|chunk|part|worker|proc|process)[-_]?\d+(?:[-_]?of[-_]?\d+)?)" + WORD_END,
     re.IGNORECASE,
 )
-# How people tell repeated runs apart: a number, an id or a word.
+# How people tell repeated runs apart: a number, an id or a word. The first kind may also stand next to a seed.
+_RERUN_WORD = re.compile(r"(run|rep|trial|try|take)\d+|(rerun|redo|again|retry|repeat|copy)\d*|\(\d+\)", re.IGNORECASE)
 _REPEAT_WORD = re.compile(
-    r"(r|rs|sd|\w*seed|rng|try|take|job|id|no|#)?\d+|(?=.*\d[a-z].*\d)[a-z\d]{6,}|\(\d+\)"
-    r"|rerun|redo|again|retry|repeat|copy|first|second|third",
+    rf"{_RERUN_WORD.pattern}|(r|rs|sd|\w*seed|rng|job|id|no|#)?\d+|(?=.*\d[a-z].*\d)[a-z\d]{{6,}}|first|second|third",
     re.IGNORECASE,
 )
 _VERSION_WORD = re.compile(r"(v|exp)\d+|[a-e]", re.IGNORECASE)  # these may do so if several variants have them
@@ -45,8 +49,8 @@ _TRAINING_SETTING = re.compile(
     WORD_START
     + r"(?:(?:no|with|wo)?[-_]?(?:lr|kl|beta|clip\w*?|eps|bs|bsz|batch|g|group|lora|rank|full|wd|ent|entropy|norm|std"
     r"|warmup|gamma|lam|lambda|alpha|penalty|token|seq|async|sync|adamw?|muon|sgd|fp\d+|bf16|instruct)[-_=]?"
-    r"(?:\d[\d.p]*(?:e-?\d+)?)?|(?:qwen|llama|gemma|mistral|olmo|phi|smollm|deepseek|gpt)[-\d.]*|[\d.]+[bm]|\d+e-\d+)"
-    + WORD_END,
+    r"(?:\d[\d.p]*(?:e-?\d+)?)?|(?:qwen|llama|gemma|mistral|olmo|phi|smollm|deepseek|gpt)[-\d.]*[bm]?|[\d.]+[bm]"
+    r"|\d+e-\d+)" + WORD_END,
     re.IGNORECASE,
 )
 
@@ -91,13 +95,46 @@ def check_variant_words(pieces: Sequence[FoundPiece], are_stated: bool) -> Itera
     conditions = SHOTS if are_stated or any(piece.run.has_curves for piece in pieces) else CONDITION
     meanings = {conditions: "conditions of the evaluation"}
     if not are_stated:
-        meanings |= {BENCHMARK_NAME: "benchmarks", _SPLIT: "splits"}
+        meanings |= {BENCHMARK_NAME: "benchmarks", _SPLIT: "splits", _CHECKPOINT: "checkpoints"}
     for pattern, meaning in meanings.items():
-        found = {tuple(match[0].lower() for match in pattern.finditer(name)) for name in variants}
-        if len(found if pattern is conditions else found - {()}) > 1:
-            words = _format_words(sorted({word for words in found for word in words}))
+        if words := _describe_differing_words(pattern, variants, counts_absence=pattern is conditions):
             question = f"the names differ in {words}. Are these parts of the variants, or {meaning}?"
             yield ImportDoubt(question if are_stated else f"{question} {_STATE_IT}")
+    metrics = {key.lower() for piece in pieces for key in piece.run.metrics if not is_time_metric(key)}
+    if metrics == {"value"} and not are_stated and (words := _describe_differing_words(METRIC_WORD, variants)):
+        question = f"the names differ in {words}. Are these parts of the variants, or metrics?"
+        yield ImportDoubt(f"{question} Name only the files of one metric, or state the variants with --pattern.")
+
+
+def check_file_words(pieces: Sequence[FoundPiece]) -> Iterator[ImportDoubt]:
+    """Asks if columns give the variants, and their files or headings name different benchmarks or conditions."""
+    if has_several_benchmarks(pieces) or any(piece.condition or piece.run.has_curves for piece in pieces):
+        return
+    labels = group_into_sets((piece.variant, piece.label) for piece in pieces)
+    for pattern in (BENCHMARK_NAME, CONDITION):
+        texts = (" ".join(found) for variant, found in labels.items() if not pattern.search(variant))
+        if words := _describe_differing_words(pattern, texts):
+            question = f"the files or headings of the variants differ in {words}. Were all evaluated alike?"
+            yield ImportDoubt(f"{question} State it with --pattern, which has {{benchmark}} and {{condition}}.")
+
+
+def check_file_names(pieces: Sequence[FoundPiece]) -> Iterator[ImportDoubt]:
+    """Asks if folders already tell the variants apart, and their final results are in files of different names."""
+    paths = [variant.partition("/") for variant in dict.fromkeys(piece.variant for piece in pieces)]
+    files = {folder: "" if is_method_name(file) else _TRAINING_SETTING.sub("", file) for folder, _, file in paths}
+    files = {folder: file.strip("-_./ ") for folder, file in files.items()}
+    if len(files) < len(paths) or len(set(files.values())) < 2 or any(piece.run.has_curves for piece in pieces):
+        return
+    if any(file and is_method_name(folder) for folder, file in files.items()):
+        words = _format_words(sorted(set(files.values()) - {""}))
+        yield ImportDoubt(f"are {words} in the paths parts of the variants, or benchmarks or conditions? {_STATE_IT}")
+
+
+def _describe_differing_words(pattern: re.Pattern[str], texts: Iterable[str], counts_absence: bool = False) -> str:
+    """Lists the matches, unless all texts have the same ones. counts_absence: a text without any differs, too."""
+    found = {frozenset(match[0].lower() for match in pattern.finditer(text)) for text in texts}
+    differ = len(found if counts_absence else found - {frozenset()}) > 1
+    return _format_words(sorted(frozenset().union(*found))) if differ else ""
 
 
 def check_variant_names(pieces: Sequence[FoundPiece]) -> Iterator[ImportDoubt]:
@@ -133,9 +170,11 @@ def _find_names_of_one_variant(seeds: _SeedsByVariant) -> ImportDoubt | None:
         recorded = [seed for name in names for seed in seeds[name]]
         is_numbered = all(map(_REPEAT_WORD.fullmatch if form else str.isdecimal, words))
         num_versioned += (is_versioned := bool(form) and all(map(_VERSION_WORD.fullmatch, words)))
-        if set(recorded) == {None} and (is_numbered or (is_versioned and num_versioned > 1)):
+        is_rerun = bool(form) and all(map(_RERUN_WORD.fullmatch, words))
+        if is_rerun or (set(recorded) == {None} and (is_numbered or (is_versioned and num_versioned > 1))):
             return ImportDoubt(
-                f"are {_format_words(words)} in the names parts of the variants, or seeds or steps? {_STATE_IT}", names
+                f"are {_format_words(words)} in the names parts of the variants, or seeds or steps? {_STATE_IT}",
+                names,
             )
         if form and None not in recorded and len(set(recorded)) == len(recorded):
             complementary.append((words, names, any(map(is_method_name, form)) and not any(map(_is_known, words))))

@@ -31,8 +31,8 @@ _NUMBER = r"[-_=: ]?(\d{1,18})(?!\.\d)" + WORD_END
 _SHOTS = r"(?:\d+|zero|one|two|three|four|five|eight|few)[-_ ]?shots?|(?:n|num)?_?(?:few)?shots?[-_=]?\d+|fs\d+"
 _SAMPLING = (
     r"greedy|sampled|(?:temp|temperature|top[-_]?[pk])[-_=]?\d+(?:[._p]\d+)?|t=?\d[.p]\d+|(?:no[-_]?)?(?:cot|think|thinking)"
-    r"|(?:maj|pass|avg|mean|bon|best[-_]?of)(?:@|_at_|[-_])?\d+|max[-_]?(?:new[-_]?)?(?:len|length|tokens|gen)[-_=]?\d+k?"
-    r"|(?:no[-_]?)?chat[-_]?template"
+    r"|(?:maj|pass|avg|mean|bon|best[-_]?of)(?:@|_at_|[-_])?\d+|(?:no[-_]?)?chat[-_]?template"
+    r"|max[-_]?(?:new[-_]?)?(?:len|length|tok(?:en)?s?|gen)[-_=]?\d+k?"
 )
 SHOTS = re.compile(f"{WORD_START}(?:{_SHOTS}){WORD_END}", re.IGNORECASE)
 CONDITION = re.compile(f"{WORD_START}(?:{_SHOTS}|{_SAMPLING}){WORD_END}", re.IGNORECASE)

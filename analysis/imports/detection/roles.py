@@ -206,10 +206,11 @@ def _merge_copies_of_problems(frame: SourceFrame, roles: ColumnRoles) -> None:
 
 
 def _has_verdicts(frame: SourceFrame, name: str) -> bool:
-    """Whether the column is a result whose values are 0 or 1. A reward that is always 0 does not count."""
+    """Whether the column is a result of 0 or 1, or of -1 or 1. A reward that is always 0 does not count."""
     if not is_result_metric(name) or (values := frame.parse_numbers(name)) is None:
         return False
-    return bool(np.isin(values[~np.isnan(values)], (0, 1)).all() and (np.nansum(values) or is_accuracy_metric(name)))
+    found = set(np.unique(values[~np.isnan(values)]).tolist())
+    return found == {-1, 1} or (found <= {0, 1} and (1 in found or is_accuracy_metric(name)))
 
 
 def _is_benchmark_column(frame: SourceFrame, roles: ColumnRoles, name: str) -> bool:

@@ -156,8 +156,9 @@ def _number_equal_rows(
         if as_repeats and roles.seed:
             run = ", ".join(f"{name} {frame.table[name].iloc[int(position.argmax())]}" for name in roles.identity)
             raise ConfigError(
-                f"{frame.source} has {position.max() + 1} rows for {run}, and no column tells them apart. If the last "
-                f"one counts, add `--newest`; if they follow each other in training, add `--step {ROW_NUMBER}`"
+                f"{frame.source} has {position.max() + 1} rows for {run}, and no column tells them apart. If they "
+                "are of different benchmarks, add a column for them; if the last one counts, add `--newest`; "
+                f"if they follow each other in training, add `--step {ROW_NUMBER}`"
             )
         decisions.questions.append(
             f"{frame.source} has {position.max() + 1} rows for a run, without steps. Are they repeated runs "

@@ -22,6 +22,7 @@ _TRAINER_MARKERS = (  # each begins with fixed text, which makes the search fast
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _VERL = re.compile(r"(?<![\w/])step:(\d{1,18}) - ([^\r\n]+)")  # Ray adds the name of the process before it
 _VALUE = re.compile(r"(.+?):(?:np\.\w+\()?([-+]?(?:[\d.]+(?:e[-+]?\d+)?|nan|inf))\)?(?:\s.*)?")
+_CUT_VALUE = re.compile(r":(?:np\.\w+\()?-?\d+\.?$")  # the file of a killed run may end within a number
 _OPENRLHF = re.compile(r"(?:(?:Global|Eval at) step (\d{1,18}):|global_step (\d{1,18}), eval_metrics:) (\{.*)")
 _AGGREGATION = re.compile(r"'loss_agg_mode': '([\w-]+)'")  # verl prints its configuration, the actor's first
 _BLOCK_CHARS, _OVERLAP_CHARS = 2**22, 2**15
@@ -56,7 +57,8 @@ def _parse_console_log(file: Path) -> Sheet:
     for content in iter_file_lines(file):
         line = _COLOUR.sub("", content.decode("utf-8-sig", "replace"))  # other programs print to it, too
         if "step:" in line and (match := _VERL.search(line)):
-            logged.append((int(match[1]), _parse_verl_metrics(match[2])))
+            text = match[2] if line.endswith("\n") else _CUT_VALUE.sub("", match[2])
+            logged.append((int(match[1]), _parse_verl_metrics(text)))
         elif ("Global step" in line or "eval_metrics" in line or "Eval at" in line) and (
             match := _OPENRLHF.search(line)
         ):

@@ -39,6 +39,7 @@ from minrl.core.terminal import escape_unprintable
 from minrl.records.imported import ImportMetadata
 
 _REFERENCE_NAMES = ("baseline", "sft", "baseline sft", "sft baseline")
+_SPLIT_ACCURACY = re.compile(r"(val|test)[/_]acc(?:uracy)?", re.IGNORECASE)
 _HEADLINE_SHARE = 0.5  # a headline needs this share of the variants that the most widely logged result has
 
 
@@ -86,6 +87,15 @@ def has_several_benchmarks(pieces: Sequence[RunPiece]) -> bool:
         for metric in piece.run.metrics
     )
     return any(len(benchmarks) > 1 for benchmarks in (*by_run.values(), *by_form.values()))
+
+
+def record_differing_splits(runs: Sequence[JoinedRun]) -> None:
+    """Adds the setting ``split`` if some runs have only ``val_acc`` and others ``test_acc``, which get one name."""
+    splits = [{match[1].lower() for match in map(_SPLIT_ACCURACY.fullmatch, entry.keys) if match} for entry in runs]
+    if {"val"} in splits and {"test"} in splits:
+        for entry, found in zip(runs, splits, strict=True):
+            if len(found) == 1:
+                entry.run = replace(entry.run, settings={"split": min(found), **entry.run.settings})
 
 
 def find_reference(runs: Sequence[JoinedRun], untrained: str | None) -> tuple[str | None, ImportMetadata]:

@@ -18,6 +18,7 @@ from minrl.analysis.imports.study_file.auto_names import (
     find_reference,
     has_several_benchmarks,
     name_auto_metrics,
+    record_differing_splits,
 )
 from minrl.analysis.imports.study_file.auto_values import read_auto_pieces
 from minrl.analysis.imports.study_file.counts import ImportCounts
@@ -128,6 +129,7 @@ def _read_auto_cells(
     runs = _drop_empty_runs(runs, reading.study_warnings)
     if description.until is not None:
         runs = [_truncate_run(entry, description.until, reading.notes) for entry in runs]
+    record_differing_splits(runs)
     reference, declared = find_reference(runs, _check_runs(description, runs))
     with_steps = [entry for entry in runs if entry.run.metrics]
     for entry, run in zip(with_steps, mark_diverged_runs([entry.run for entry in with_steps]), strict=True):

@@ -66,7 +66,14 @@ def find_header_row(cells: Cells, expected: Sequence[str] = ()) -> int | None:
     widths = [sum(not _is_empty(cell) for cell in row) + (len(row) > 2 and _is_empty(row[0])) for row in first_rows]
     width_counts = Counter(width for width in widths if width)
     usual_width = min((width for width in width_counts if width_counts[width] == max(width_counts.values())), default=0)
-    return next((index for index, width in enumerate(widths) if width >= usual_width > 0), None)
+    first = next((index for index, width in enumerate(widths) if width >= usual_width > 0), None)
+    if first and widths[first - 1] > 2 and 2 * sum(map(_is_whole_number, cells[first])) > widths[first]:
+        return first - 1  # decimal commas without quotes have split the cells of all rows
+    return first
+
+
+def _is_whole_number(cell: object) -> bool:
+    return isinstance(cell, str) and cell.isdecimal()
 
 
 def _parse_column_names(header: Sequence[Any]) -> list[str]:

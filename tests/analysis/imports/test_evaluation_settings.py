@@ -5,7 +5,7 @@ import pytest
 from minrl import open_study
 from minrl.analysis.measures import evaluation_settings as names
 from tests.analysis.imports.reading import read, read_and_describe
-from tests.analysis.imports.test_layouts import csv, lines, write
+from tests.analysis.imports.test_layouts import csv, curve, lines, write
 
 RUNS = [(name, seed, 0.5 + gain * (1 + seed / 10)) for name, gain in (("grpo", 0), ("new", 0.1)) for seed in (1, 2, 3)]
 
@@ -166,3 +166,41 @@ def test_shards_give_a_draft_and_a_study_file_joins_them(tmp_path):
     text = 'files: "{variant}-seed{seed}/rank*.jsonl"\nproblem: id\nmetrics: {accuracy: correct}\n'
     study = open_study(write(tmp_path / "a", {"study.yaml": text}))
     assert study.compare("new", "grpo").effect == pytest.approx(0.12, abs=0.01)
+
+
+def compare_new(folder, files):
+    return open_study(write(folder, files)).table("grpo").brief
+
+
+@pytest.mark.parametrize(("key", "is_tested"), [("val_acc", False), ("test_acc", True), ("accuracy", True)])
+def test_validation_is_not_compared_with_test(tmp_path, key, is_tested):
+    rows = [{"method": name, "seed": seed, key if name == "new" else "test_acc": x} for name, seed, x in RUNS]
+    text = repr(compare_new(tmp_path, {"r.csv": csv(rows)}))
+    assert ("split (new: val; grpo: test)" in text, "is better" in text) == (not is_tested, is_tested), text
+
+
+@pytest.mark.parametrize(("key", "is_tested"), [("data_path", False), ("data_name", False), ("train_data_path", True)])
+def test_the_data_of_an_evaluation_must_agree(tmp_path, key, is_tested):
+    files = {f"{name}_seed{seed}.json": {"accuracy": x, key: f"set{len(name)}.jsonl"} for name, seed, x in RUNS}
+    text = repr(compare_new(tmp_path, files))
+    assert ("different problems" in text, "is better" in text) == (not is_tested, is_tested), text
+
+
+def test_a_training_log_may_name_other_data(tmp_path):
+    files = {}
+    for name, seed, x in RUNS:
+        files[f"{name}_seed{seed}/log.jsonl"] = lines(curve(x, "val/accuracy"))
+        files[f"{name}_seed{seed}/config.json"] = {"data_path": f"set{len(name)}.jsonl"}
+    assert "is better" in repr(compare_new(tmp_path, files))
+
+
+@pytest.mark.parametrize("key", ["openai/gsm8k/acc/mean@1", "gsm8k/acc/mean@4", "gsm8k/acc/mean@1"])
+def test_the_training_reward_does_not_silently_replace_held_out_results_of_other_names(tmp_path, key):
+    def log(name, x):
+        held_out = key if name == "new" else "gsm8k/acc/mean@1"
+        return "".join(f"step:{n} - critic/score/mean:{x} - val-core/{held_out}:{1 - x}\n" for n in range(1, 9))
+
+    folder = write(tmp_path / "f", {f"{name}_s{seed}.log": log(name, x) for name, seed, x in RUNS})
+    questions = [doubt.question for doubt in read_and_describe(folder).doubts]
+    assert [key in question for question in questions] == [True] * (key != "gsm8k/acc/mean@1")
+    assert not read_and_describe(folder, metrics=("critic/score/mean",)).doubts

@@ -89,6 +89,9 @@ UNCLEAR_FINALS = [
     (grid("_seed0_fold,_seed1_fold", "789"), "two seeds"),
     (["grpo_gsm8k", "dapo_math500"], "gsm8k"),
     (["grpo_val_a", "dapo_test_a"], "test, val"),
+    (["grpo_best", "dapo_last"], "best, last"),
+    (["grpo_maxtok1024", "dapo_maxtok8192"], "maxtok1024"),
+    ([*grid("", "012"), "dapo_seed1_rerun"], "rerun"),
 ]
 UNCLEAR_CURVES = [
     (grid("_0shot,_5shot", "012"), "5shot"),
@@ -96,6 +99,7 @@ UNCLEAR_CURVES = [
     (grid("-v1,-v2,-v3"), "v1"),
     (grid("_sd42,_sd43"), "sd42"),
     (grid(",_rerun"), "rerun"),
+    (grid("_seed42_run1,_seed42_run2"), "run1, run2"),
     (["grpo-3kx9a2bq", "grpo-8w1mm4zt", "dapo-p0d7e2ll", "dapo-5h5c1ayu"], "5h5c1ayu"),
     (["grpo_seed0", "grpo_seed1", "grpo_node2_seed2", "dapo_seed0", "dapo_seed1", "dapo_seed2"], "node2"),
 ]
@@ -111,6 +115,7 @@ CLEAR = [
     (grid("_kl,_nokl", "012"), 4),
     (grid(",_tis", "012"), 4),
     (grid("_qwen2.5-7b,_qwen2.5-3b", "012"), 4),
+    (grid("_qwen1.5B,_qwen7B", "012"), 4),
     (["model_a", "model_b", "model_c"], 3),
     (["sft", "grpo_gsm8k", "smoke_test"], 3),
     (["sft", "dpo", "ppo", "grpo", "dr_grpo", "grpo_clip_higher"], 6),
@@ -144,6 +149,46 @@ def test_a_column_of_variants_may_have_the_names_of_benchmarks(tmp_path):
     assert read_and_describe(write(tmp_path / "f", {"t.csv": csv(rows)})).doubts == []
 
 
+def list_questions(folder, files):
+    return " ".join(doubt.question for doubt in read_and_describe(write(folder / "files", files)).doubts)
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "words"),
+    [("en", "de", "de, en"), ("gsm8k", "gsm8k_platinum", "platinum"), ("en", "en", ""), ("lr1e-5", "lr1e-6", "")],
+)
+def test_files_of_different_names_in_the_folders_of_runs(tmp_path, first, second, words):
+    names = [f"{variant}_seed{seed}/{file}" for variant, file in (("grpo", first), ("dapo", second)) for seed in "012"]
+    questions = list_questions(tmp_path, {f"{name}.json": {"accuracy": n / 9} for n, name in enumerate(names)})
+    assert words in questions if words else not questions
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "words"),
+    [("GSM8K", "MATH500", "gsm8k, math500"), ("greedy", "temp0.6", "greedy, temp0.6"), ("Monday", "Tuesday", "")],
+)
+@pytest.mark.parametrize("is_markdown", [False, True])
+def test_each_variant_under_another_title(tmp_path, first, second, words, is_markdown):
+    def rows(variant):
+        return [f"{variant},{seed},0.{len(variant) + seed}" for seed in range(3)]
+
+    tables = {first: ["method,seed,acc", *rows("grpo")], second: ["method,seed,acc", *rows("dr_grpo")]}
+    files = {f"{title}.csv": "\n".join(table) for title, table in tables.items()}
+    if is_markdown:
+        sections = ("\n".join([f"## {title}", "", head, "-,-,-", *rest]) for title, (head, *rest) in tables.items())
+        files = {"r.md": "\n\n".join(sections).replace(",", "|")}
+    questions = list_questions(tmp_path, files)
+    assert words in questions if words else not questions
+
+
+@pytest.mark.parametrize(("tags", "words"), [(["eval_accuracy", "train_loss"], "accuracy, loss"), (["eval_acc"], "")])
+def test_downloads_of_tensorboard_name_their_metric_only_in_the_file(tmp_path, tags, words):
+    names = [f"run-{run}-tag-{tag}.csv" for run in grid("", "012") for tag in tags]
+    files = {name: csv(curve(0.3 + n / 50, "Value", "Step", **{"Wall time": 9})) for n, name in enumerate(names)}
+    questions = list_questions(tmp_path, files)
+    assert words in questions if words else not questions
+
+
 def with_copies(variant, ids, **further):
     """12 questions with 4 copies each. grpo solves 6 of them, and dapo 9."""
     return [
@@ -173,6 +218,13 @@ def test_copies_of_a_question_are_one_problem(tmp_path, name, write_rows, ids):
     assert read_and_describe(folder).doubts == []
     found = open_study(folder).compare("dapo", "grpo")
     assert (found.effect, found.over_problems.problems) == (pytest.approx(0.25), 12)
+
+
+def test_rewards_of_minus_one_and_one_are_results_of_problems(tmp_path):
+    solved = {"grpo": 6, "dapo": 9}
+    files = {f"{v}.jsonl": lines({"id": n, "score": 1 if n < solved[v] else -1} for n in range(12)) for v in solved}
+    assert read_and_describe(folder := write(tmp_path / "f", files)).doubts == []
+    assert open_study(folder).compare("dapo", "grpo").effect == pytest.approx(0.5)
 
 
 def test_the_same_question_about_another_passage_is_another_problem(tmp_path):

@@ -132,6 +132,7 @@ def test_the_keys_of_all_rows_are_columns(tmp_path: Path, name: str) -> None:
     ("name", "content", "says"),
     [
         ("cut.csv", b"question,answer\nWhat is 1,000 + 1?,1001\n", "row 2 has more cells than the header"),
+        ("commas.csv", b"method,seed,acc\ngrpo,0,49,6\ngrpo,1,50,2\n", "row 2 has more cells than the header"),
         ("twice.csv", b"answer,answer\n1,2\n", "two columns are called 'answer'"),
         (
             "russian.csv",
@@ -172,3 +173,8 @@ def test_a_file_that_is_no_table_is_rejected_in_one_line_with_the_cause(
     assert name in str(error.value)
     assert says in str(error.value)
     assert "\n" not in str(error.value)
+
+
+def test_a_header_of_numbers_is_found_below_a_title(tmp_path):
+    (tmp_path / "steps.csv").write_text("Accuracy, by step\nmethod,100,200,300\ngrpo,41,45,47\ndapo,42,48,50\n")
+    assert list(read_table(tmp_path / "steps.csv").columns) == ["method", "100", "200", "300"]

@@ -76,6 +76,15 @@ def test_verl_is_read_between_other_output(folder) -> None:
     assert sheet.settings == {"loss_agg_mode": "seq-mean-token-sum"}
 
 
+@pytest.mark.parametrize(
+    ("end", "value"), [("0.", None), ("0", None), ("np.float64(0.", None), ("0\n", 0), ("0.5", 0.5)]
+)
+def test_a_number_that_is_cut_off_is_no_result(folder, end, value) -> None:
+    folder.write("a.log", f"step:1 - c:2 - acc:0.4\nstep:2 - c:3 - acc:{end}")
+    last = folder.read()[0].rows[-1]
+    assert (last["c"], last.get("acc")) == (3, value)
+
+
 def test_openrlhf_prints_its_step(folder) -> None:
     folder.write(
         "a.log", "INFO Global step 3: {'kl': 0.1}\ndone in 1s, global_step 3, eval_metrics: {'eval_a_pass1': 0.5}"
