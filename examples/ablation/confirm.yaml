@@ -5,7 +5,7 @@ overrides:
   - trainer.steps=24
   - rollout.prompts_per_step=16
   - optim.lr=2e-4
-  - evaluation.every=3  # a test at equal tokens needs early evaluations
+  - evaluation.every=2  # a test at equal tokens needs early evaluations
   - evaluation.final_k=16
   # These only save time.
   - rollout.resample_ahead=true
