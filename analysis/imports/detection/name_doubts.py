@@ -114,8 +114,7 @@ def check_file_words(pieces: Sequence[FoundPiece]) -> Iterator[ImportDoubt]:
     for pattern in (BENCHMARK_NAME, CONDITION):
         texts = (" ".join(found) for variant, found in labels.items() if not pattern.search(variant))
         if words := _describe_differing_words(pattern, texts):
-            question = f"the files or headings of the variants differ in {words}. Were all evaluated alike?"
-            yield ImportDoubt(f"{question} State it with --pattern, which has {{benchmark}} and {{condition}}.")
+            yield ImportDoubt(f"the files or headings of the variants differ in {words}. Were all evaluated alike?")
 
 
 def check_file_names(pieces: Sequence[FoundPiece]) -> Iterator[ImportDoubt]:
