@@ -121,7 +121,7 @@ class ComparedRuns:
 
     def is_group_size(self, name: str) -> bool:
         """Whether a column ``n`` or ``k`` cannot be the number of problems, or the k of a score such as pass@k."""
-        if name.lower() not in ("n", "k"):
+        if name.lower() not in ("n", "n_samples", "num_samples", "k"):
             return False
         if name.lower() == "k":
             return not any(split_into_word_set(key) & {"k", "pass", "maj", "best", "top"} for key in self.metrics)

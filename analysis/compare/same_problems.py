@@ -192,7 +192,8 @@ def is_problem_set_setting(setting: str) -> bool:
 def _setting_selects_problems(runs: ComparedRuns, name: str) -> bool:
     if not runs.has_standard_settings:
         names_problems = is_problem_set_setting(name) or (runs.are_evaluations and is_data_file(name))
-        return runs.is_held_out and names_problems and not is_problem_count(name)
+        applies = runs.is_held_out or (name == "benchmark" and bool(infer_better_direction(runs.endpoint)))
+        return applies and names_problems and not is_problem_count(name)
     if name == "heldout":
         return runs.endpoint.key.startswith("val/")
     if name == MEAN_OF_SETS:

@@ -8,18 +8,20 @@ from minrl.analysis.measures.metric_aliases import split_into_word_set
 # The readers of evaluation tools record the training run whose model was evaluated: its path without the step.
 EVALUATED_MODEL = "evaluated_model_path"
 # Such a setting has a word of the first two sets, and none of the third.
-PROBLEM_SET_WORDS = {
-    "dataset",
-    "benchmark",
-    "split",
-    "subset",
-    "limit",
-    "problems",
-    "questions",
-    "difficulty",
-    "testset",
-    "source",
-}
+PROBLEM_SET_WORDS = frozenset(
+    {
+        "dataset",
+        "benchmark",
+        "split",
+        "subset",
+        "limit",
+        "problems",
+        "questions",
+        "difficulty",
+        "testset",
+        "source",
+    }
+)
 _EVALUATION_WORDS = {
     "eval",
     "evaluation",
@@ -80,9 +82,10 @@ _IRRELEVANT_WORDS = {
 }
 _NUMERIC_EVAL_SETTING = re.compile(
     r"(.*[/.])?((eval_)?((n|num|k)_?)?(few_?)?shots?|(eval|val|test)_(temp|temperature|top_p|k|max_\w+)"
-    r"|(temp|temperature|top_p)_(eval|val|test)|(pass_|maj_)?k|best_of(_n)?|(n|num)_votes|limit)",
+    r"|(temp|temperature|top_p)_(eval|val|test)|(pass_|maj_)?k|best_of(_n)?|((n|num)_)?votes|limit)",
     re.IGNORECASE,
 )
+_STATED_EVALUATION = re.compile(r".*val_kwargs[./].+|(eval|evaluated|test|tested)_on")  # the first is verl's
 _TRAINING_LENGTH = re.compile(
     r"((total|num|n|train|training|trained|rl)_)*(steps|epochs?|updates|iterations)(_(completed|done|trained))?"
     r"|(last|final|train|training)_step|(checkpoint|ckpt)_(step|epoch|iter|iteration)s?",
@@ -91,11 +94,11 @@ _TRAINING_LENGTH = re.compile(
 _PROBLEM_COUNT = re.compile(
     r"(.*[/.])?(?!.*_(passed|correct|solved|acc|accuracy)$)((eval|val|test)_)?(n|total|size|problems|questions|examples|answered|evaluated"
     r"|(n|num|nb|total)_?(problems|questions|examples|items|tasks|instances|answered|evaluated|eval\w*|test\w*|val)"
-    r"|(?<=eval_|test_)(n_|num_)?samples)",
+    r"|(?<=eval_|test_)(n_|num_)?samples|(n|num)_samples)",
     re.IGNORECASE,
 )
 _SAMPLING_SETTING = re.compile(
-    r"(.*[/.])?((gen|generation|sampling)_)?(temp|temperature|top_[pk]|do_sample)", re.IGNORECASE
+    r"(.*[/.])?((gen|generation|sampling)_)?(temp|temperature|top_[pk]|do_sample|(enable_)?thinking)", re.IGNORECASE
 )
 _LENGTH_LIMIT = re.compile(
     r"(.*[/.])?(max_(new_|gen_|output_)?tok(en)?s|max_(response|completion|gen)_len(gth)?|generate_max_len)"
@@ -151,6 +154,8 @@ def may_affect_score(name: str) -> bool:
 @lru_cache(10_000)
 def is_evaluation_setting(name: str) -> bool:
     """Whether a setting may change what a score means."""
+    if _matches_words(_STATED_EVALUATION, name):
+        return True
     words = split_into_word_set(name)
     words -= {"source"} if "data" not in words else set()  # ``source_file`` names the run's own outputs
     return bool(words & (PROBLEM_SET_WORDS | _EVALUATION_WORDS)) and not words & _IRRELEVANT_WORDS

@@ -132,6 +132,7 @@ _LOWER_IS_BETTER_STEMS = (
     "violat",
     "misalign",
 )
+_DECREASE = {"drop", "degradation", "decrease", "decline", "forgetting", "gap"}  # people write these with either sign
 _REVERSING = {"no", "non", "without", "free", "neg", "negative", "reduction", "avoided", "detection", "recovery"}
 _COUNTABLE = {"correct", "solved", "success", "pass", "passed", "matched"}  # these may be numbers of problems
 _COUNT = {"n", "nb", "num", "number", "total", "sum", "cnt"}
@@ -254,6 +255,8 @@ def infer_better_direction(endpoint: Endpoint) -> int:
     if words & _LOWER_IS_BETTER or any(word.startswith(_LOWER_IS_BETTER_STEMS) for word in words):
         # In `loss_reduction` or `no_error_rate`, another word may reverse the meaning.
         return 0 if words & (_REVERSING | _DERIVED | {"std", "stderr", "reward", "rewards"}) else -1
+    if words & _DECREASE:
+        return 0
     if words & _REWARD and words & _SHARE - {"at"} and _extract_subset_words(endpoint.key) and not words & _ACCURACY:
         return 0  # how often something happens to a reward, as in `zero_reward_rate`
     return int(classify_metric(endpoint.key) is not MetricCategory.unknown)

@@ -59,7 +59,7 @@ _METRIC_WORDS = frozenset((
     "acc", "accuracy", "reward", "rewards", "score", "scores", "loss", "losses", "kl", "entropy", "length", "len",
     "tokens", "pass", "rate", "correct", "em", "f1", "norm", "mean", "avg", "std", "value", "time", "pct", "count",
 ))  # fmt: skip
-METRIC_WORD = re.compile(f"{WORD_START}(?:{'|'.join(sorted(_METRIC_WORDS))}){WORD_END}", re.IGNORECASE)
+METRIC_WORD = re.compile(f"{WORD_START}(?:{'|'.join(sorted(_METRIC_WORDS | SPLIT_WORDS))}){WORD_END}", re.IGNORECASE)
 
 
 def split_words(name: str) -> list[str]:

@@ -7,8 +7,8 @@ import numpy as np
 
 from minrl.analysis.imports.detection.families import FamilySelection
 from minrl.analysis.imports.detection.name_doubts import (
-    check_file_names,
     check_file_words,
+    check_name_endings,
     check_variant_names,
     check_variant_words,
 )
@@ -97,7 +97,7 @@ def _check_variant_names(study: ImportedStudy, main: FileFamily) -> Iterator[Imp
     if not are_stated:
         yield from check_variant_names(pieces)
         if not of_words and main.parts[0].kind in GENERIC_KINDS:  # a tool names its files after the model
-            yield from check_file_names(pieces)
+            yield from check_name_endings(pieces)
 
 
 def _list_trained_pieces(study: ImportedStudy, main: FileFamily) -> list[FoundPiece]:

@@ -152,12 +152,12 @@ def _contradict(first: FoundPiece, second: FoundPiece) -> bool:
 
 
 def _ask_about_different_tasks(selection: FamilySelection) -> None:
-    """Asks if each run has one evaluation, and these name different benchmarks."""
+    """Asks if each run has one evaluation, and only some of these name their benchmark."""
     if has_several_benchmarks([piece for family in selection.used for piece in family.pieces]):
         return
     for family in selection.used:
         is_from_tool = family.parts[0].kind in EVALUATION_KINDS
         sets = {piece.benchmark or "none": piece.variant for piece in family.pieces if piece.problems or is_from_tool}
-        if len(sets) > 1:
+        if len(sets) > 1 and "none" in sets:
             tasks = join_truncated([f"{variant}: {name}" for name, variant in sets.items()], 3, "; ")
             family.doubts.append(ImportDoubt(f"the files name different tasks ({tasks}). Are the problems the same?"))

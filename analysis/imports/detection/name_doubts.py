@@ -7,7 +7,6 @@ from minrl.analysis.imports.detection.names import CONDITION, SEED, SHORT_SEED, 
 from minrl.analysis.imports.detection.parts import FileFamily, FoundPiece
 from minrl.analysis.imports.groups import group_into_lists, group_into_sets
 from minrl.analysis.imports.pieces import ImportDoubt
-from minrl.analysis.imports.study_file.auto_names import has_several_benchmarks
 from minrl.analysis.measures.metric_aliases import is_time_metric
 from minrl.analysis.measures.name_words import (
     BENCHMARK_NAME,
@@ -16,6 +15,7 @@ from minrl.analysis.measures.name_words import (
     WORD_END,
     WORD_START,
     is_method_name,
+    split_words,
 )
 from minrl.core.tables import normalize_column_name
 from minrl.core.values import join_truncated
@@ -108,7 +108,7 @@ def check_variant_words(pieces: Sequence[FoundPiece], are_stated: bool) -> Itera
 
 def check_file_words(pieces: Sequence[FoundPiece]) -> Iterator[ImportDoubt]:
     """Asks if columns give the variants, and their files or headings name different benchmarks or conditions."""
-    if has_several_benchmarks(pieces) or any(piece.condition or piece.run.has_curves for piece in pieces):
+    if any(piece.benchmark or piece.condition or piece.run.has_curves for piece in pieces):
         return
     labels = group_into_sets((piece.variant, piece.label) for piece in pieces)
     for pattern in (BENCHMARK_NAME, CONDITION):
@@ -117,16 +117,24 @@ def check_file_words(pieces: Sequence[FoundPiece]) -> Iterator[ImportDoubt]:
             yield ImportDoubt(f"the files or headings of the variants differ in {words}. Were all evaluated alike?")
 
 
-def check_file_names(pieces: Sequence[FoundPiece]) -> Iterator[ImportDoubt]:
-    """Asks if folders already tell the variants apart, and their final results are in files of different names."""
-    paths = [variant.partition("/") for variant in dict.fromkeys(piece.variant for piece in pieces)]
-    files = {folder: "" if is_method_name(file) else _TRAINING_SETTING.sub("", file) for folder, _, file in paths}
-    files = {folder: file.strip("-_./ ") for folder, file in files.items()}
-    if len(files) < len(paths) or len(set(files.values())) < 2 or any(piece.run.has_curves for piece in pieces):
+def check_name_endings(pieces: Sequence[FoundPiece]) -> Iterator[ImportDoubt]:
+    """Asks if the runs' names already tell the variants apart, and other words follow, as in ``grpo_seed0/strict``."""
+    split = {piece.variant: _split_off_ending(piece) for piece in pieces}
+    endings = dict(split.values())
+    if len(endings) < len(split) or len(set(endings.values())) < 2 or any(piece.run.has_curves for piece in pieces):
         return
-    if any(file and is_method_name(folder) for folder, file in files.items()):
-        words = _format_words(sorted(set(files.values()) - {""}))
-        yield ImportDoubt(f"are {words} in the paths parts of the variants, or benchmarks or conditions? {_STATE_IT}")
+    if any(ending and is_method_name(run) for run, ending in endings.items()):
+        words = _format_words(sorted(set(endings.values()) - {""}))
+        yield ImportDoubt(f"are {words} in the names parts of the variants, or benchmarks or conditions? {_STATE_IT}")
+
+
+def _split_off_ending(piece: FoundPiece) -> tuple[str, str]:
+    """The words of the variant before the seed or the first slash, and the unknown ones after it."""
+    seed = SEED.search(piece.label) or SHORT_SEED.search(piece.label)
+    after = split_words(piece.label[seed.end() :] if seed else piece.variant.partition("/")[2])
+    start = [word for word in split_words(piece.variant) if word not in after]
+    ending = " ".join(word for word in split_words(_TRAINING_SETTING.sub("", piece.variant)) if word in after)
+    return " ".join(start), "" if is_method_name(ending) else ending
 
 
 def _describe_differing_words(pattern: re.Pattern[str], texts: Iterable[str], counts_absence: bool = False) -> str:

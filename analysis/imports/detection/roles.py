@@ -42,6 +42,7 @@ _REPEAT_COLUMNS = ("run", "rep", "repeat", "replicate", "repetition", "trial", "
 _COUNTER_COLUMNS = ("steps", "iter", "update", "checkpoint", "ckpt", "epoch")  # steps, if they rise within a run
 _SPLIT_COLUMNS = ("split", "type", "phase", "mode", "stage", "event", "kind", "subset", "set")
 _BENCHMARK_COLUMNS = ("benchmark", "dataset", "task", "data_source", "eval_set", "test_set", "bench", "dataset_name")
+_TURN_COLUMNS = ("turn", "turn_id", "turn_idx", "turn_index", "round")
 _GRADE_COLUMNS = ("result", "grade", "verdict", "outcome", "judgement", "judgment")
 _NO_METRIC_COLUMNS = {
     *SEED_COLUMNS, *VARIANT_COLUMNS, *RUN_NAME_COLUMNS, *STEP_COLUMNS, *BOOKKEEPING_COLUMNS, "epoch", "id",
@@ -116,6 +117,7 @@ def infer_column_roles(frame: SourceFrame, options: ReadOptions, is_log: bool = 
     roles.metrics = _select_metric_columns(frame, roles, options, is_log)
     _drop_ambiguous_number_columns(frame, roles, options)
     _ask_about_graded_words(frame, roles, options)
+    _ask_about_turns(frame, roles)
     roles.axes += _find_separating_columns(frame, roles)
     roles.metrics = [name for name in roles.metrics if name not in roles.axes]
     return roles
@@ -297,6 +299,16 @@ def _ask_about_graded_words(frame: SourceFrame, roles: ColumnRoles, options: Rea
                 "in a study file, or name another --metric."
             )
             return
+
+
+def _ask_about_turns(frame: SourceFrame, roles: ColumnRoles) -> None:
+    """Asks if the rows of a problem may be the turns of one episode, whose mean is not its result."""
+    turn = next(_iter_free_columns(frame, _TURN_COLUMNS, roles), None) if roles.problem else None
+    if turn and has_conflicting_rows(frame, roles) and len(frame.list_unique_values(turn)) > 1:
+        roles.questions.append(
+            f"the rows of a problem differ in {turn}. Does their mean count? For the last row, list the `metrics` in a "
+            "study file, and add `repeats: last`."
+        )
 
 
 def _compute_row_keys(frame: SourceFrame, roles: ColumnRoles, extra_columns: Sequence[str] = ()) -> Ints:

@@ -36,6 +36,8 @@ _SAMPLES = re.compile(rf"samples_(?P<task>.+?)(?:_{TIMESTAMP_REGEX})?\.jsonl")
 _ID = re.compile(r"(^|_)(u?id|idx|index)$", re.IGNORECASE)
 # The first of these arguments names the model, so an adapter comes before its base model.
 _MODEL_ARGUMENTS = ("lora_local_path", "peft", "delta", "pretrained", "model", "path", "engine")
+# These change the responses of a model, or the part of them that is graded.
+_RESPONSE_ARGUMENTS = ("enable_thinking", "think_end_token", "max_gen_toks", "max_length", "max_model_len")
 
 
 def _is_lm_eval_file(file: Path, start: bytes) -> bool:
@@ -75,12 +77,12 @@ def _read_evaluations(file: Path, samples: Mapping[str, Path]) -> Iterator[Bench
     }
     subtasks = _expand_group_subtasks(content, file)
     covered = {task for group, tasks in subtasks.items() if results.get(group) for task in tasks}
-    has_model_folder = file.parent.name == content.get("model_name_sanitized")
-    output_path = infer_output_path(file, file.parent.parent if has_model_folder else file.parent)
     arguments, time = _parse_model_arguments(content), parse_file_timestamp(file)
     # Without such an argument, the harness writes a random name.
     model_key = next((key for key in _MODEL_ARGUMENTS if arguments.get(key)), "")
     model = str(arguments.get(model_key, ""))
+    folder = content.get("model_name_sanitized") or ("/" in model and model.replace("/", "__"))
+    output_path = infer_output_path(file, file.parent.parent if file.parent.name == folder else file.parent)
     revision = read_revision(arguments) if model_key in ("pretrained", "model") else ""  # not that of a base model
     for name, totals in results.items():
         if name in covered or not totals:
@@ -97,6 +99,7 @@ def _read_evaluations(file: Path, samples: Mapping[str, Path]) -> Iterator[Bench
             "shots": shots.get(name, shots.get(first_task)),
             "limit": dict_or_empty(content.get("config")).get("limit"),
             "subtasks": len(tasks) if subtasks.get(name) else None,
+            "eval_arguments": _describe_response_arguments(arguments),
             **_extract_task_settings(content, first_task),
         }
         settings = {key: str(value) for key, value in setup.items() if value is not None}
@@ -104,6 +107,11 @@ def _read_evaluations(file: Path, samples: Mapping[str, Path]) -> Iterator[Bench
         yield BenchmarkEvaluation(
             file, output_path, model, time, name, totals, accuracies, rows, list(used.values()), settings, revision
         )
+
+
+def _describe_response_arguments(arguments: JsonRow) -> str:
+    texts = (f"{name}={arguments[name]}".lower() for name in _RESPONSE_ARGUMENTS if name in arguments)
+    return " ".join(texts) or "default"
 
 
 def _extract_task_settings(content: JsonRow, task: str) -> dict[str, object]:

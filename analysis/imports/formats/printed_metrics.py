@@ -13,7 +13,7 @@ from typing import Any
 from minrl.analysis.imports.formats import console
 from minrl.analysis.imports.formats.markdown import NUMBER_REGEX
 from minrl.analysis.imports.formats.sheet import Sheet
-from minrl.analysis.measures.name_words import HELD_OUT_WORDS, WORD_START, has_word, is_metric_name
+from minrl.analysis.measures.name_words import BENCHMARK_NAME, HELD_OUT_WORDS, WORD_START, has_word, is_metric_name
 from minrl.core.errors import ConfigError
 from minrl.core.limits import LimitError, iter_file_lines
 from minrl.core.tables.sizes import check_text_size
@@ -34,10 +34,12 @@ def read_printed_metrics(file: Path) -> list[Sheet]:
     rows: list[dict[str, Any]] = []
     for line in _iter_candidate_lines(file):
         if step := _STEP.search(line):
-            pairs = _parse_name_value_pairs(f"{line[: step.start()]} | {line[step.end() :]}")
-            if any(map(is_metric_name, pairs)):
-                split = "eval" if has_word(line[: step.end() + 12], HELD_OUT_WORDS) else "train"
-                rows.append({**pairs, "split": split, "step": int(step[1])})
+            rest = f"{line[: step.start()]} | {line[step.end() :]}"
+            if any(map(is_metric_name, pairs := _parse_name_value_pairs(rest))):
+                remarks = _PAIR.sub(" ", rest)
+                split = "eval" if has_word(f"{line[: step.end() + 12]} {remarks}", HELD_OUT_WORDS) else "train"
+                benchmark = {"benchmark": match[0].lower()} if (match := BENCHMARK_NAME.search(remarks)) else {}
+                rows.append({**pairs, **benchmark, "split": split, "step": int(step[1])})
     if len(rows) > 1:
         return [Sheet(rows, file, is_log=True)]
     with name_file_in_errors(file):

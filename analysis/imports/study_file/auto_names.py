@@ -17,7 +17,7 @@ from minrl.analysis.imports.metric_names import (
 )
 from minrl.analysis.imports.pieces import RunPiece
 from minrl.analysis.imports.study import StudyCell
-from minrl.analysis.measures.evaluation_settings import is_training_length
+from minrl.analysis.measures.evaluation_settings import PROBLEM_SET_WORDS, is_training_length
 from minrl.analysis.measures.headlines import MetricCategory, prefer_held_out
 from minrl.analysis.measures.name_words import (
     BENCHMARK_NAME,
@@ -87,6 +87,18 @@ def has_several_benchmarks(pieces: Sequence[RunPiece]) -> bool:
         for metric in piece.run.metrics
     )
     return any(len(benchmarks) > 1 for benchmarks in (*by_run.values(), *by_form.values()))
+
+
+def move_benchmarks_to_settings(pieces: Sequence[RunPiece]) -> list[RunPiece]:
+    """For runs with one benchmark each. If these differ, the setting prevents a comparison."""
+    differ = len({piece.benchmark.lower() for piece in pieces} - {""}) > 1
+    moved = []
+    for piece in pieces:
+        stated = (text for name, text in piece.run.settings.items() if has_word(name, PROBLEM_SET_WORDS))
+        is_needed = differ and piece.benchmark and piece.benchmark not in stated
+        settings = {**piece.run.settings, "benchmark": piece.benchmark} if is_needed else piece.run.settings
+        moved.append(replace(piece, run=replace(piece.run, settings=settings), benchmark=""))
+    return moved
 
 
 def record_differing_splits(runs: Sequence[JoinedRun]) -> None:

@@ -17,6 +17,7 @@ from minrl.analysis.imports.study_file.auto_names import (
     MetricNamer,
     find_reference,
     has_several_benchmarks,
+    move_benchmarks_to_settings,
     name_auto_metrics,
     record_differing_splits,
 )
@@ -166,7 +167,7 @@ def read_auto_runs(
     only_benchmark = ""
     if not has_several_benchmarks(pieces):
         only_benchmark = min(evaluated) if len(evaluated) == 1 else ""
-        pieces = [replace(piece, benchmark="") for piece in pieces]
+        pieces = move_benchmarks_to_settings(pieces)
     namer, newest = MetricNamer(pieces), any(source.repeats == "last" for source in description.sources)
     return join_run_pieces(keep_one_attempt_per_run(pieces, newest, reading.warnings), namer), namer, only_benchmark
 

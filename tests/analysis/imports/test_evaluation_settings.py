@@ -204,3 +204,71 @@ def test_the_training_reward_does_not_silently_replace_held_out_results_of_other
     questions = [doubt.question for doubt in read_and_describe(folder).doubts]
     assert [key in question for question in questions] == [True] * (key != "gsm8k/acc/mean@1")
     assert not read_and_describe(folder, metrics=("critic/score/mean",)).doubts
+
+
+@pytest.mark.parametrize("role", ["benchmark", "condition"])
+@pytest.mark.parametrize(("word", "is_tested"), [("ood", False), ("id", True)])
+def test_a_stated_benchmark_of_one_variant_is_not_compared_with_another(tmp_path, role, word, is_tested):
+    files = {f"{name}_{word if name == 'new' else 'id'}_seed{seed}.json": {"accuracy": x} for name, seed, x in RUNS}
+    study = open_study(write(tmp_path, files), pattern=f"{{variant}}_{{{role}}}_seed{{seed}}")
+    assert study.compare("new", "grpo").is_tested is is_tested
+    assert bool(study.require("accuracy >= 0.01", against="grpo")) is is_tested
+
+
+@pytest.mark.parametrize(
+    ("column", "first", "second", "is_tested"),
+    [
+        ("task", "countdown", "sudoku", False),
+        ("Evaluated on", "test", "train", False),
+        ("votes", 1, 64, False),
+        ("enable_thinking", False, True, False),
+        ("num_samples", 1319, 100, False),
+        ("num_samples", 4, 8, True),  # the size of a group, because the scores are no multiples of 1/8
+        ("actor_rollout_ref.rollout.val_kwargs.temperature", "greedy", 1, False),
+        ("eval_on_start", "yes", "no", True),
+    ],
+)
+def test_a_column_that_describes_the_evaluation_must_agree(tmp_path, column, first, second, is_tested):
+    rows = [{"method": n, "seed": s, "acc": x + s / 99, column: first if n == "grpo" else second} for n, s, x in RUNS]
+    assert open_study(write(tmp_path, {"r.csv": csv(rows)})).compare("new", "grpo").is_tested is is_tested
+
+
+@pytest.mark.parametrize(
+    ("argument", "is_tested"), [("enable_thinking=True", False), ("max_gen_toks=9", False), ("dtype=auto", True)]
+)
+def test_arguments_of_the_model_that_change_its_responses_must_agree(tmp_path, argument, is_tested):
+    files = {}
+    for name, seed, x in RUNS:
+        content = lm_eval(x, f"/ckpt/{name}_{seed}", revision=f"main,{argument}" if name == "new" else "main")
+        files[f"{name}-seed{seed}/__ckpt__{name}_{seed}/results.json"] = content
+    assert open_study(write(tmp_path, files)).compare("new", "grpo").is_tested is is_tested
+
+
+@pytest.mark.parametrize(
+    ("line", "other", "effect"),
+    [
+        ("step {step} val_acc={x} on gsm8k", "step {step} val_acc={x} on math500", None),
+        ("[countdown] step {step} acc={x}", "[sudoku] step {step} acc={x}", None),
+        ("step {step} val_acc={x} on gsm8k", "step {step} val_acc={x} on GSM8K", 0.12),
+        (
+            "step {step} acc=0.9 (train)\nstep {step} acc={x} (eval)",
+            "step {step} acc=0.1 (train)\nstep {step} acc={x} (eval)",
+            0.12,
+        ),
+    ],
+)
+def test_the_words_of_a_printed_line_show_what_was_measured(tmp_path, line, other, effect):
+    def log(name, x):
+        return "".join((line if name == "grpo" else other).format(step=step, x=x) + "\n" for step in (10, 20, 30, 40))
+
+    files = {f"{name}_seed{seed}.log": log(name, x) for name, seed, x in RUNS}
+    found = open_study(write(tmp_path, files)).compare("new", "grpo")
+    assert (found.effect if found.is_tested else None) == pytest.approx(effect)
+
+
+@pytest.mark.parametrize(
+    ("column", "word"), [("accuracy drop", "higher"), ("acc_degradation", "higher"), ("accuracy", "better")]
+)
+def test_a_larger_drop_is_not_better(tmp_path, column, word):
+    rows = [{"method": name, "seed": seed, column: x} for name, seed, x in RUNS]
+    assert f"new is {word}" in repr(compare_new(tmp_path, {"r.csv": csv(rows)}))

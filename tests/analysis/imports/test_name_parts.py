@@ -157,31 +157,39 @@ def list_questions(folder, files):
     ("first", "second", "words"),
     [("en", "de", "de, en"), ("gsm8k", "gsm8k_platinum", "platinum"), ("en", "en", ""), ("lr1e-5", "lr1e-6", "")],
 )
-def test_files_of_different_names_in_the_folders_of_runs(tmp_path, first, second, words):
-    names = [f"{variant}_seed{seed}/{file}" for variant, file in (("grpo", first), ("dapo", second)) for seed in "012"]
+@pytest.mark.parametrize("form", ["{}_seed{}/{}", "{}_seed{}_{}"])
+def test_different_words_after_the_names_of_runs(tmp_path, first, second, words, form):
+    names = [form.format(name, seed, end) for name, end in (("grpo", first), ("dapo", second)) for seed in "012"]
     questions = list_questions(tmp_path, {f"{name}.json": {"accuracy": n / 9} for n, name in enumerate(names)})
     assert words in questions if words else not questions
 
 
 @pytest.mark.parametrize(
     ("first", "second", "words"),
-    [("GSM8K", "MATH500", "gsm8k, math500"), ("greedy", "temp0.6", "greedy, temp0.6"), ("Monday", "Tuesday", "")],
+    [
+        ("GSM8K", "MATH500", "dr_grpo: math500; grpo: gsm8k"),
+        ("GSM8K old", "MATH500 new", "gsm8k, math500"),
+        ("greedy", "temp0.6", "greedy, temp0.6"),
+        ("Monday", "Tuesday", "dr_grpo is better"),
+    ],
 )
 @pytest.mark.parametrize("is_markdown", [False, True])
 def test_each_variant_under_another_title(tmp_path, first, second, words, is_markdown):
     def rows(variant):
-        return [f"{variant},{seed},0.{len(variant) + seed}" for seed in range(3)]
+        return [f"{variant},{seed},0.{len(variant)}{seed * len(variant) % 5}" for seed in range(3)]
 
-    tables = {first: ["method,seed,acc", *rows("grpo")], second: ["method,seed,acc", *rows("dr_grpo")]}
+    tables = {first: ["variant,seed,acc", *rows("grpo")], second: ["variant,seed,acc", *rows("dr_grpo")]}
     files = {f"{title}.csv": "\n".join(table) for title, table in tables.items()}
     if is_markdown:
         sections = ("\n".join([f"## {title}", "", head, "-,-,-", *rest]) for title, (head, *rest) in tables.items())
         files = {"r.md": "\n\n".join(sections).replace(",", "|")}
-    questions = list_questions(tmp_path, files)
-    assert words in questions if words else not questions
+    assert words in repr(open_study(write(tmp_path, files)).table("grpo").brief).splitlines()[0]
 
 
-@pytest.mark.parametrize(("tags", "words"), [(["eval_accuracy", "train_loss"], "accuracy, loss"), (["eval_acc"], "")])
+@pytest.mark.parametrize(
+    ("tags", "words"),
+    [(["accuracy", "loss"], "accuracy, loss"), (["eval_acc", "train_acc"], "eval, train"), (["eval_acc"], "")],
+)
 def test_downloads_of_tensorboard_name_their_metric_only_in_the_file(tmp_path, tags, words):
     names = [f"run-{run}-tag-{tag}.csv" for run in grid("", "012") for tag in tags]
     files = {name: csv(curve(0.3 + n / 50, "Value", "Step", **{"Wall time": 9})) for n, name in enumerate(names)}
@@ -225,6 +233,21 @@ def test_rewards_of_minus_one_and_one_are_results_of_problems(tmp_path):
     files = {f"{v}.jsonl": lines({"id": n, "score": 1 if n < solved[v] else -1} for n in range(12)) for v in solved}
     assert read_and_describe(folder := write(tmp_path / "f", files)).doubts == []
     assert open_study(folder).compare("dapo", "grpo").effect == pytest.approx(0.5)
+
+
+def test_the_turns_of_an_episode_are_no_responses(tmp_path):
+    def rows(turns, solved):
+        return lines(
+            {"question_id": n, "turn": turn, "correct": int(turn == turns[-1] and n < solved)}
+            for n in range(10)
+            for turn in turns
+        )
+
+    files = {"grpo.jsonl": rows([1], 5), "dapo.jsonl": rows([1, 2, 3], 7)}
+    assert "repeats: last" in list_questions(tmp_path, files)
+    described = 'files: "{variant}.jsonl"\nproblem: question_id\nmetrics: {accuracy: correct}\nrepeats: last\n'
+    folder = write(tmp_path / "files", {"study.yaml": described})
+    assert open_study(folder).compare("dapo", "grpo").effect == pytest.approx(0.2)
 
 
 def test_the_same_question_about_another_passage_is_another_problem(tmp_path):

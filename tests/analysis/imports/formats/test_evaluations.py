@@ -38,7 +38,11 @@ def test_the_first_filter_gives_the_accuracy(folder) -> None:
     assert first.rows == [
         {"benchmark": "gsm8k", "accuracy": 0.25, "exact_match.strict-match": 0.25, "exact_match.flexible": 0.5}
     ]
-    assert first.settings == {"accuracy.gsm8k": "exact_match.strict-match", "evaluated_model_path": "org/m"}
+    assert first.settings == {
+        "accuracy.gsm8k": "exact_match.strict-match",
+        "eval_arguments.gsm8k": "default",
+        "evaluated_model_path": "org/m",
+    }
     assert second.rows == [{"benchmark": "text", "bleu": 0.3}]
 
 
