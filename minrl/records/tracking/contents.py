@@ -100,7 +100,7 @@ def build_result_metrics(measure: Measure, result: float, logged: Mapping[str, f
 
 
 def read_trial_score(record: TrialRecord) -> TrialScore | None:
-    """The score of a finished trial; None without a held-out evaluation."""
+    """The score of a finished trial; None without a held-out evaluation, or before that of its custom trainer."""
     lines = read_all_metric_lines(record)
     logged = {key: value for line in lines for key, value in line.metrics.items()}
     measure = choose_measure(logged)
@@ -112,6 +112,8 @@ def read_trial_score(record: TrialRecord) -> TrialScore | None:
     last = lines[-1]
     if key.startswith(CURVE):
         config = record.config()
+        if config.program.evaluate and not any(name.startswith(keys.AFTER_TRAINING) for name in logged):
+            return None  # MLflow cannot remove a value when the evaluation replaces it
         value = compute_late_result(curve, last.step, config.trainer.steps or last.step)
     if value is None:
         return None

@@ -58,6 +58,32 @@ def test_a_run_has_its_source_data_accuracy_and_memory(ended, send, store_uri, m
     assert list(runs.runs["git_commit"]) == ["f" * 40], "results name minrl's commit"
 
 
+@pytest.mark.parametrize(
+    ("command", "evaluated", "before", "after"),
+    [
+        (None, {}, [25], [25]),
+        ("python score.py", {"final/all/average_at_1": 0.5}, [], [50]),
+        ("python score.py", {"final/length": 7.0}, [], [25]),
+    ],
+)
+def test_the_score_of_a_custom_trainer_waits_for_its_evaluation(
+    ended, send, store_uri, command, evaluated, before, after
+):
+    def list_scores():
+        history = MlflowClient(store_uri).get_metric_history(send(record).info.run_id, keys.SCORE_PERCENT)
+        return [point.value for point in history]
+
+    record = ended()
+    config = record.config()
+    config.trainer.steps, config.program.evaluate = 4, command
+    record.write_config(config)
+    line = record.append_metrics(4, {"val/all/average_at_1": 0.25})
+    assert list_scores() == before
+    if evaluated:
+        write_final_metrics(record, MetricLine(4, line.timestamp_ms + 1000, evaluated), {})
+    assert list_scores() == after
+
+
 def test_a_traceback_arrives_after_the_end_and_stays_text(ended, send, store_uri, tmp_path):
     record = ended(state=LifecycleState.failed)
     record.write_status(replace(record.status(), reason="KeyError: ![x](http://example.org)"))
