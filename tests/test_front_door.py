@@ -9,6 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from omegaconf import ListConfig, OmegaConf
 
 import minrl
 from minrl.cli import main
@@ -136,6 +137,20 @@ def test_an_error_of_a_disk_or_a_service_is_shown_with_its_text(
     with pytest.raises(SystemExit):
         main._run_app_and_report_errors()
     assert capsys.readouterr().err == f"error: {line}\n"
+
+
+@pytest.mark.parametrize(("fault", "end"), [(KeyboardInterrupt, SystemExit), (AttributeError, AttributeError)])
+def test_ctrl_c_while_omegaconf_fills_a_list_gives_no_traceback(fault, end, monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail_after_its_first_check(items: ListConfig, *_: object) -> None:
+        OmegaConf.is_readonly(items)
+        raise fault
+
+    config = OmegaConf.create({"seeds": [1]})
+    monkeypatch.setattr(ListConfig, "_set_item_impl", fail_after_its_first_check)
+    monkeypatch.setattr(main, "app", lambda **_: setattr(config, "seeds", [2]))
+    with pytest.raises(end) as raised:
+        main._run_app_and_report_errors()
+    assert getattr(raised.value, "code", None) == (130 if fault is KeyboardInterrupt else None)
 
 
 @pytest.mark.parametrize("command", COMMANDS)

@@ -280,3 +280,11 @@ def _run_app_and_report_errors() -> None:
         parts = [str(part) for part in (error.strerror, error.filename) if part]  # a cloud service gives only a text
         print(f"error: {': '.join(parts) or error}", file=sys.stderr)
         sys.exit(2 if isinstance(error, PATH_ERRORS) else 1)
+    except AttributeError as error:  # OmegaConf raises one if Ctrl-C arrives while it fills a list
+        if not _follows_interrupt(error):
+            raise
+        sys.exit(130)
+
+
+def _follows_interrupt(error: BaseException | None) -> bool:
+    return error is not None and (isinstance(error, KeyboardInterrupt) or _follows_interrupt(error.__context__))
