@@ -4,7 +4,7 @@ Checked in the sources of verl 0.2 and 0.9.1, OpenRLHF 0.11.2, transformers 5.23
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -22,7 +22,7 @@ _TRAINER_MARKERS = (  # each begins with fixed text, which makes the search fast
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _VERL = re.compile(r"(?<![\w/])step:(\d{1,18}) - ([^\r\n]+)")  # Ray adds the name of the process before it
 _VALUE = re.compile(r"(.+?):(?:np\.\w+\()?([-+]?(?:[\d.]+(?:e[-+]?\d+)?|nan|inf))\)?(?:\s.*)?")
-_CUT_VALUE = re.compile(r":(?:np\.\w+\()?-?\d+\.?$")  # the file of a killed run may end within a number
+_CUT_VALUE = re.compile(rb"[:=] *(?:np\.\w+\()?-?\d+\.?\Z")
 _OPENRLHF = re.compile(r"(?:(?:Global|Eval at) step (\d{1,18}):|global_step (\d{1,18}), eval_metrics:) (\{.*)")
 _AGGREGATION = re.compile(r"'loss_agg_mode': '([\w-]+)'")  # verl prints its configuration, the actor's first
 _BLOCK_CHARS, _OVERLAP_CHARS = 2**22, 2**15
@@ -50,15 +50,19 @@ def _read_console_logs(files: Sequence[Path]) -> tuple[list[Sheet], UnusedFiles]
     return [sheet for sheet in sheets if len(sheet.rows)], unused
 
 
+def iter_printed_lines(file: Path) -> Iterator[bytes]:
+    """The lines, without a last value that lacks both decimals and a line end: a killed run may have cut it off."""
+    return (line if line.endswith(b"\n") else _CUT_VALUE.sub(b"", line) for line in iter_file_lines(file))
+
+
 def _parse_console_log(file: Path) -> Sheet:
     logged: list[tuple[int, dict[str, float]]] = []
     settings: dict[str, str] = {}
     printed = PrintedDictParser()
-    for content in iter_file_lines(file):
+    for content in iter_printed_lines(file):
         line = _COLOUR.sub("", content.decode("utf-8-sig", "replace"))  # other programs print to it, too
         if "step:" in line and (match := _VERL.search(line)):
-            text = match[2] if line.endswith("\n") else _CUT_VALUE.sub("", match[2])
-            logged.append((int(match[1]), _parse_verl_metrics(text)))
+            logged.append((int(match[1]), _parse_verl_metrics(match[2])))
         elif ("Global step" in line or "eval_metrics" in line or "Eval at" in line) and (
             match := _OPENRLHF.search(line)
         ):

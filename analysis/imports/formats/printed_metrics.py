@@ -15,7 +15,7 @@ from minrl.analysis.imports.formats.markdown import NUMBER_REGEX
 from minrl.analysis.imports.formats.sheet import Sheet
 from minrl.analysis.measures.name_words import BENCHMARK_NAME, HELD_OUT_WORDS, WORD_START, has_word, is_metric_name
 from minrl.core.errors import ConfigError
-from minrl.core.limits import LimitError, iter_file_lines
+from minrl.core.limits import LimitError
 from minrl.core.tables.sizes import check_text_size
 from minrl.core.tables.text_files import iter_text_lines, name_file_in_errors
 
@@ -65,7 +65,7 @@ def _read_gzip_log(file: Path) -> list[Sheet]:
 
 
 def _iter_candidate_lines(file: Path) -> Iterator[str]:
-    for line in iter_file_lines(file):
+    for line in console.iter_printed_lines(file):
         for part in line.decode(errors="replace").split("\r"):
             if len(part) < _MAX_LINE_CHARS and (":" in part or "=" in part) and _VALUE.search(part):
                 yield _NOISE.sub("", part).strip()

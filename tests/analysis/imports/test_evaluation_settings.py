@@ -272,3 +272,10 @@ def test_the_words_of_a_printed_line_show_what_was_measured(tmp_path, line, othe
 def test_a_larger_drop_is_not_better(tmp_path, column, word):
     rows = [{"method": name, "seed": seed, column: x} for name, seed, x in RUNS]
     assert f"new is {word}" in repr(compare_new(tmp_path, {"r.csv": csv(rows)}))
+
+
+@pytest.mark.parametrize(("end", "values"), [("0.", [0.4, 0.5]), ("0\n", [0.4, 0.5, 0]), ("0.6", [0.4, 0.5, 0.6])])
+def test_a_printed_number_that_is_cut_off_is_no_result(tmp_path, end, values):
+    log = f"step 1 val_acc=0.4\nstep 2 val_acc=0.5\nstep 3 val_acc={end}"
+    [cell] = read(write(tmp_path, {"grpo.log": log}))[0].cells
+    assert cell.run.metrics["val_acc"][1].tolist() == values
