@@ -120,7 +120,7 @@ class ComparedRuns:
         return {run: by_run[run] for side in self.sides for run in side if by_run[run]}
 
     def is_group_size(self, name: str) -> bool:
-        """Whether a column ``n`` or ``k`` cannot be the number of problems, or the k of a score such as pass@k."""
+        """Whether a column such as ``n`` or ``k`` can be neither the number of problems nor the k of pass@k."""
         if name.lower() not in ("n", "n_samples", "num_samples", "k"):
             return False
         if name.lower() == "k":

@@ -93,10 +93,11 @@ def _check_variant_names(study: ImportedStudy, main: FileFamily) -> Iterator[Imp
             yield ImportDoubt(f"are {join_truncated(columns, 3)} metrics of one run, or variants (--variant columns)?")
     pieces = _list_trained_pieces(study, main)
     are_stated = all({"variant", "seed"} <= part.roles.keys() for part in main.parts)
-    yield from (of_words := list(check_variant_words(pieces, are_stated)))
+    word_doubts = list(check_variant_words(pieces, are_stated))
+    yield from word_doubts
     if not are_stated:
         yield from check_variant_names(pieces)
-        if not of_words and main.parts[0].kind in GENERIC_KINDS:  # a tool names its files after the model
+        if not word_doubts and main.parts[0].kind in GENERIC_KINDS:  # a tool names its files after the model
             yield from check_name_endings(pieces)
 
 

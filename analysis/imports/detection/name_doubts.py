@@ -37,7 +37,7 @@ _SHARD = re.compile(
     WORD_START + r"(?:rank[-_]?0*[01]|(?:shard|chunk|part|worker|proc|process)[-_]?\d+(?:[-_]?of[-_]?\d+)?)" + WORD_END,
     re.IGNORECASE,
 )
-# How people tell repeated runs apart: a number, an id or a word. The first kind may also stand next to a seed.
+# How people tell repeated runs apart: a number, an id or a word. A word for a rerun may also follow a seed.
 _RERUN_WORD = re.compile(r"(run|rep|trial|try|take)\d+|(rerun|redo|again|retry|repeat|copy)\d*|\(\d+\)", re.IGNORECASE)
 _REPEAT_WORD = re.compile(
     rf"{_RERUN_WORD.pattern}|(r|rs|sd|\w*seed|rng|job|id|no|#)?\d+|(?=.*\d[a-z].*\d)[a-z\d]{{6,}}|first|second|third",
