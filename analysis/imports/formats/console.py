@@ -22,7 +22,7 @@ _TRAINER_MARKERS = (  # each begins with fixed text, which makes the search fast
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _VERL = re.compile(r"(?<![\w/])step:(\d{1,18}) - ([^\r\n]+)")  # Ray adds the name of the process before it
 _VALUE = re.compile(r"(.+?):(?:np\.\w+\()?([-+]?(?:[\d.]+(?:e[-+]?\d+)?|nan|inf))\)?(?:\s.*)?")
-_CUT_VALUE = re.compile(rb"[:=] *(?:np\.\w+\()?-?\d+\.?\Z")
+_CUT_VALUE = re.compile(rb"[:=] *(?:np\.\w+\()?-?(?:0|\d+\.)\Z")
 _OPENRLHF = re.compile(r"(?:(?:Global|Eval at) step (\d{1,18}):|global_step (\d{1,18}), eval_metrics:) (\{.*)")
 _AGGREGATION = re.compile(r"'loss_agg_mode': '([\w-]+)'")  # verl prints its configuration, the actor's first
 _BLOCK_CHARS, _OVERLAP_CHARS = 2**22, 2**15
@@ -51,7 +51,7 @@ def _read_console_logs(files: Sequence[Path]) -> tuple[list[Sheet], UnusedFiles]
 
 
 def iter_printed_lines(file: Path) -> Iterator[bytes]:
-    """The lines, without a last value that lacks both decimals and a line end: a killed run may have cut it off."""
+    """The lines, without a last value such as ``0`` or ``0.`` that has no line end, as after a killed run."""
     return (line if line.endswith(b"\n") else _CUT_VALUE.sub(b"", line) for line in iter_file_lines(file))
 
 
