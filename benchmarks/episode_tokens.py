@@ -114,7 +114,7 @@ def count_tokens(sampler: str, generator: Any) -> Iterator[TokenCounts]:
             counts.padding += finished
             finished = 0 if is_done.all() else int(is_done.sum())
     else:
-        scheduler = generator._llm.llm_engine.engine_core.engine_core.scheduler
+        scheduler = generator._engine._llm.llm_engine.engine_core.engine_core.scheduler
         update = scheduler.update_from_output
 
         def count_step(scheduled: Any, output: Any) -> Any:

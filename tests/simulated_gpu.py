@@ -67,7 +67,7 @@ def start_simulation() -> None:
     """Lasts until this process ends."""
     from minrl.trainer.engines import deepspeed_shard, weight_average
     from minrl.trainer.models.cpu_kernels import use_fast_cpu_kernels
-    from minrl.trainer.sampling import vllm_sampler
+    from minrl.trainer.sampling import vllm_engine
 
     device, patch = FakeDeviceMode("cuda:0"), pytest.MonkeyPatch()
     device.found = _RaisingList()
@@ -76,8 +76,8 @@ def start_simulation() -> None:
     streams = SimpleNamespace(Stream=Mock(), current_stream=Mock(), stream=nullcontext)
     patch.setattr(weight_average, "torch", SimpleNamespace(cuda=streams, lerp=torch.lerp))
     use_fast_cpu_kernels(torch.bfloat16, torch.device("cpu"))
-    load_vllm = _on_true_device(vllm_sampler.import_vllm_class)
-    patch.setattr(vllm_sampler, "import_vllm_class", lambda: partial(_start_vllm, load_vllm()))
+    load_vllm = _on_true_device(vllm_engine.import_vllm_class)
+    patch.setattr(vllm_engine, "import_vllm_class", lambda: partial(_start_vllm, load_vllm()))
     patch.setenv("DS_ACCELERATOR", "cpu")
     patch.setattr(
         deepspeed_shard,
@@ -203,7 +203,7 @@ def break_adapters(fault: str, patch: pytest.MonkeyPatch | None = None) -> None:
 
     def load_and_overwrite(sampler: VllmSampler, weights: Any) -> None:
         load_weights(sampler, weights)
-        sampler._llm.apply_model(overwrite)
+        sampler._engine._llm.apply_model(overwrite)
 
     (patch or pytest.MonkeyPatch()).setattr(VllmSampler, "load_weights", load_and_overwrite)
 

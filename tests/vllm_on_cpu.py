@@ -10,7 +10,7 @@ other tests see that vLLM needs a GPU.
 
 import os
 from contextlib import contextmanager
-from functools import cache, partial, wraps
+from functools import cache, partial
 from unittest import mock
 
 ACTIVE_VARIABLE = "TESTS_RUN_VLLM_ON_CPU"
@@ -64,23 +64,22 @@ def _patch_isolation(module):
     module.VllmIsolation.__call__, module.import_vllm_class = isolate_without_compiling, import_with_stand_ins
 
 
-def _patch_sampler(module):
-    start = module.VllmSampler.__init__
+def _patch_settings(module):
+    measure = module.measure_gpu_memory
 
-    @wraps(start)
-    def start_with_gpu_memory(*args, **kwargs):
+    def measure_imagined_gpu(config):
         if ACTIVE_VARIABLE not in os.environ:
-            return start(*args, **kwargs)
+            return measure(config)
         with mock.patch("torch.cuda.mem_get_info", return_value=(GPU_BYTES, GPU_BYTES)):
-            return start(*args, **kwargs)
+            return measure(config)
 
-    module.VllmSampler.__init__ = start_with_gpu_memory
+    module.measure_gpu_memory = measure_imagined_gpu
 
 
 PATCHES = {
     "minrl.config.machine": _allow_vllm_without_gpu,
     "minrl.trainer.sampling.vllm_isolation": _patch_isolation,
-    "minrl.trainer.sampling.vllm_sampler": _patch_sampler,
+    "minrl.trainer.sampling.vllm_settings": _patch_settings,
 }
 
 

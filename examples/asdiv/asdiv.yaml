@@ -28,7 +28,6 @@ overrides:
   - engine.dtype=bfloat16
   - engine.threads=1
   - rollout=native
-  - rollout.sleep=false
 resources: {gpus: 0, cpus: 1}
 variants:
   grpo: [algorithm=grpo]

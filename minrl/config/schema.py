@@ -103,6 +103,7 @@ __all__ = [
     "is_pretrained",
     "needs_base_training",
     "operational_settings",
+    "shares_gpu",
     "uses_vllm_sleep",
 ]
 
@@ -270,10 +271,12 @@ class RolloutConfig:
     """Most tokens that are sampled at once, with padding. Lower it to save memory."""
     max_prompt_length: int = 1024
     """Most tokens of a prompt. With `max_response_length`, it must fit the model's positions."""
-    gpu_memory_utilization: float = field(default=0.4, metadata=OPERATIONAL)
-    """vLLM: share of the GPU's memory that it takes."""
-    sleep: bool = field(default=False, metadata=OPERATIONAL)
-    """vLLM: free that memory during training. It has no effect on a GPU that several trials share."""
+    gpu_memory_utilization: float | None = field(default=None, metadata=OPERATIONAL)
+    """vLLM: share of the GPU's memory that it takes. With null, it takes what the trial's steps and evaluations need,
+    as far as the trainer leaves room."""
+    sleep: bool | None = field(default=None, metadata=OPERATIONAL)
+    """vLLM: free that memory during updates, which costs time. With null, it does so only if the trainer would not fit
+    otherwise. It has no effect on a GPU that several trials share."""
     score_problems: int | float | None = 0.125
     """KL is measured on as many responses as this many problems have: a number, a share below 1, or null for all. They
     are at least 16, and come from as many problems as possible. The others get only the passes that the loss needs."""
@@ -436,12 +439,17 @@ def custom_function_names(config: TrialConfig) -> dict[str, str]:
     return {setting: name for setting, name in names.items() if name is not None}
 
 
+def shares_gpu(config: TrialConfig) -> bool:
+    """Whether the trial reserves only a part of a GPU."""
+    return 0 < config.resources.gpus < 1
+
+
 def uses_vllm_sleep(config: TrialConfig) -> bool:
-    """Whether vLLM frees its memory between samplings.
+    """Whether vLLM frees its memory between samplings. A trial replaces `rollout.sleep=null` when it knows its GPU.
 
     It does not on a shared GPU: there vLLM fails if another trial takes memory while it falls asleep.
     """
-    return config.rollout.sleep and not 0 < config.resources.gpus < 1
+    return bool(config.rollout.sleep) and not shares_gpu(config)
 
 
 def every_rank_samples(config: TrialConfig) -> bool:

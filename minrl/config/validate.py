@@ -80,10 +80,11 @@ def _rollout_errors(config: TrialConfig) -> Iterator[str]:
     limit = config.evaluation.max_response_length
     if limit is not None and limit < 1:
         yield f"evaluation.max_response_length={limit} must be 1 or more, or null for the limit of training"
-    if not 0 < config.rollout.gpu_memory_utilization < 1:
+    share = config.rollout.gpu_memory_utilization
+    if share is not None and not 0 < share < 1:
         yield (
-            f"rollout.gpu_memory_utilization={config.rollout.gpu_memory_utilization} must be between 0 and 1: it is "
-            "the share of the GPU's memory that vLLM takes"
+            f"rollout.gpu_memory_utilization={share} must be between 0 and 1, or null: it is the share of the GPU's "
+            "memory that vLLM takes"
         )
 
 

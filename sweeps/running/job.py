@@ -38,9 +38,10 @@ from minrl.trainer.custom_code.frozen_code import freeze_custom_code
 from minrl.trainer.custom_code.loading import set_code_search_folder
 from minrl.trainer.custom_code.stop_signals import StopSignalInterrupt
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
-from minrl.trainer.evaluation.planned import PlannedEvaluation
+from minrl.trainer.evaluation.planned import PlannedEvaluation, needs_process_for_evaluations
 from minrl.trainer.recording.input_hashes import MODULE_PREFIX
 from minrl.trainer.recording.resuming import has_more_steps
+from minrl.trainer.sampling.vllm_reuse import keep_vllm_running
 from minrl.trainer.trial.gpus import RESERVED_VARIABLE, use_reserved_gpus
 
 log = logging.getLogger(__name__)
@@ -163,8 +164,14 @@ class TrialRunner:
             set_code_search_folder(job.code_folder)
         forks = job.forks.for_process(job.config, gives_way)
         bases_dir = self._storage.bases_dir
-        self._attempt = Attempt(job.config, job.identity, path, bases_dir, job.tracking, job.base, forks, launcher)
-        self._statuses = self._train_and_evaluate(job.trainer.train(self._attempt))
+        self._attempt = Attempt(
+            job.config, job.identity, path, bases_dir, job.tracking, job.base, forks, launcher, job.evaluations
+        )
+        self._statuses = self._run_with_one_vllm(job.trainer.train(self._attempt))
+
+    def _run_with_one_vllm(self, training: Progress) -> Progress:
+        with keep_vllm_running():
+            yield from self._train_and_evaluate(training)
 
     def _train_and_evaluate(self, training: Progress) -> Progress:
         """Runs the `training` unless the trial has finished it, and then the evaluations that it lacks."""
@@ -176,7 +183,7 @@ class TrialRunner:
         status = record.status() if missing else None
         if status is None or (needs_training and not can_be_evaluated(record.path, status.state)):
             return
-        if needs_training and job.config.resources.gpus and any(planned.value for planned in job.evaluations):
+        if needs_training and needs_process_for_evaluations(job.evaluations, job.config):
             raise NewProcessError("the evaluations start in a new process, which has all of the GPU's memory")
         yield from run_evaluations(record, sorted(job.evaluations, key=attrgetter("names_code")), self._evaluate)
         self._send_to_mlflow("the evaluations for MLflow")

@@ -51,6 +51,7 @@ class Attempt:
 
     path: the trial's folder on this machine. base: the id of the model that it starts from.
     launcher: makes what starts the other ranks; default: processes on this machine.
+    evaluations: those that will follow its training, as far as the trial lacks them.
     """
 
     config: TrialConfig
@@ -61,6 +62,7 @@ class Attempt:
     base: str = ""
     forks: ForkPlan = NO_FORKS
     launcher: LauncherFactory | None = None
+    evaluations: Sequence[PlannedEvaluation] = ()
 
 
 class Trainer(ABC):

@@ -74,7 +74,7 @@ def test_a_file_may_be_allowed_as_messages_advise():
 
 
 def test_vllm_sleeps_only_on_its_own_gpu():
-    own, shared = (compose(["scale=one_gpu", f"resources.gpus={gpus}"]) for gpus in (1, 0.5))
+    own, shared = (compose(["scale=one_gpu", "rollout.sleep=true", f"resources.gpus={gpus}"]) for gpus in (1, 0.5))
     assert (uses_vllm_sleep(own), uses_vllm_sleep(shared)) == (True, False)
     assert (estimate_trial_resources(own).memory.lent, estimate_trial_resources(shared).memory.lent) == (True, False)
 

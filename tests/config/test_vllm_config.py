@@ -16,7 +16,6 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.evaluation import sampling
 from minrl.trainer.evaluation.settings import build_evaluation_config
 from minrl.trainer.sampling.vllm_isolation import VllmIsolation
-from minrl.trainer.sampling.vllm_limits import check_deterministic_support
 
 
 def test_rollout_preset_selects_vllm() -> None:
@@ -42,18 +41,6 @@ def test_rollout_preset_selects_vllm() -> None:
 def test_invalid_vllm_settings_are_rejected(overrides: list[str], message: str) -> None:
     with pytest.raises(ConfigError, match=message):
         compose(overrides)
-
-
-def test_a_deterministic_trial_cannot_use_vllm_on_gpus_where_it_replaces_matrix_products(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(torch.cuda, "get_device_name", lambda: "NVIDIA A100")
-    monkeypatch.setattr(torch.cuda, "get_device_capability", lambda: (8, 0))
-    with pytest.raises(ConfigError, match="does not work with rollout=vllm on NVIDIA A100: set rollout=native"):
-        check_deterministic_support(same_bits=True)
-    check_deterministic_support(same_bits=False)
-    monkeypatch.setattr(torch.cuda, "get_device_capability", lambda: (9, 0))
-    check_deterministic_support(same_bits=True)
 
 
 def test_vllm_does_not_sleep_in_an_evaluation() -> None:
@@ -109,12 +96,12 @@ def test_vllm_starts_without_the_sampler_that_needs_nvcc(
         assert os.environ["VLLM_USE_FLASHINFER_SAMPLER"] == seen
 
 
-def test_only_a_deterministic_trial_gets_vllms_batch_invariant_kernels(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(os, "environ", {})
-    with VllmIsolation(same_bits=True)():
-        assert os.environ["VLLM_BATCH_INVARIANT"] == "1"
+def test_vllm_never_gets_its_batch_invariant_kernels(monkeypatch: pytest.MonkeyPatch) -> None:
+    """They would replace those of the trainer, too."""
+    monkeypatch.setattr(os, "environ", {"VLLM_BATCH_INVARIANT": "1"})
     with VllmIsolation()():
         assert "VLLM_BATCH_INVARIANT" not in os.environ
+    assert os.environ["VLLM_BATCH_INVARIANT"] == "1"
 
 
 def test_vllm_and_the_engine_each_keep_their_number_of_threads(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -5,6 +5,8 @@ import pytest
 from minrl.core import keys
 from minrl.core.addresses import default_tracking_uri
 from minrl.records.directory import TrialRecord
+from minrl.records.log import LOG_FILE
+from minrl.records.reevaluation import select_results
 from minrl.records.tracking.store import connect_to_mlflow
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from tests.vllm_on_cpu import FEW_TOKENS
@@ -73,3 +75,46 @@ def test_no_step_runs_next_to_the_models_of_a_trunk(command, tmp_path, write_spe
     for row in rows:
         trunk, own = (line.metrics["method/models"] for line in TrialRecord(row.path).metric_lines()[1:3])
         assert own == trunk
+
+
+LOGS_KEY = """
+from minrl.trainer.loop import default_step
+
+def method(step):
+    default_step(step)
+    from vllm.compilation.caching import aot_compile_hash_factors
+
+    engine = step._components.sampler.sampler._engine
+    with engine._isolation():
+        print("key of compiled code:", *aot_compile_hash_factors(engine._llm.llm_engine.vllm_config), flush=True)
+"""
+
+
+@pytest.mark.parametrize("settings", [[], ["model.lora_rank=4", "engine.dtype=bfloat16"]], ids=["full", "lora"])
+def test_a_trial_starts_one_engine_for_all_its_evaluations(settings, tmp_path, write_spec, minrl_process, second_long):
+    """The seeds have base models of their own, and the variants other limits. Their compiled code is still the same."""
+    (tmp_path / "keys.py").write_text(LOGS_KEY)
+    for name in ("first", "second"):
+        (tmp_path / f"{name}.csv").write_text(f"question,answer\n{len(name)}00+1=,7\n{len(name)}00+22=,8\n")
+    reading = ["task.params.chat=false", "task.params.instruction=''"]
+    evaluations = {
+        "first": ["task.params.eval.first=first.csv", *reading],
+        "second": ["task.params.eval.second=second.csv", "evaluation.max_response_length=9", *reading],
+    }
+    final = [
+        "evaluation.final_k=2",
+        "evaluation.average_power=4",
+        "evaluation.max_response_length=6",
+        "algorithm.step=keys:method",
+    ]
+    variants = {"short": ["algorithm=reinforce"], "long": ["algorithm=reinforce", "rollout.max_response_length=7"]}
+    overrides = [*second_long, *SMALL, *final, *settings]
+    spec = write_spec(overrides=overrides, variants=variants, seeds=[0], evaluations=evaluations)
+    code, output = minrl_process("sweep", str(spec), "--offline")
+    assert code == 0, output
+    sweep = tmp_path / "runs" / "small"
+    logs = [(row.path / LOG_FILE).read_text() for row in read_ledger(sweep)]
+    assert [log.count("started vLLM") for log in logs] == [1, 1]
+    assert len({line for log in logs for line in log.splitlines() if line.startswith("key of compiled code")}) == 1
+    for row in read_ledger(sweep):
+        assert len(select_results(TrialRecord(row.path))) == 3

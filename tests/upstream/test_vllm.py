@@ -9,15 +9,15 @@ from unittest.mock import Mock
 
 import pytest
 
+from minrl.trainer.sampling.vllm_engine import SLEEP_TAGS
 from minrl.trainer.sampling.vllm_isolation import (
     BATCH_INVARIANT_VARIABLE,
     VLLM_ENVIRONMENT,
     VllmIsolation,
     import_vllm_class,
 )
-from minrl.trainer.sampling.vllm_limits import MAX_RUNNING
-from minrl.trainer.sampling.vllm_sampler import SLEEP_TAGS
-from tests.trainer.sampling.test_vllm_limits import build_options
+from minrl.trainer.sampling.vllm_sizes import MAX_RUNNING
+from tests.trainer.sampling.test_vllm_settings import choose
 
 pytestmark = [
     pytest.mark.upstream,
@@ -46,12 +46,12 @@ def test_variables():
     ],
 )
 def test_arguments_on_a_gpu(name, arguments):
-    """vllm_sampler.py passes these."""
+    """vllm_engine.py and vllm_settings.py pass these."""
     assert arguments <= inspect.signature(resolve_name(name)).parameters.keys()
 
 
 def test_a_gpu_processes_enough_tokens_at_once(monkeypatch):
-    """vllm_limits.py sets only `max_num_seqs`. vLLM does not start if that exceeds its default number of tokens."""
+    """vllm_settings.py sets only `max_num_seqs`. vLLM does not start if that exceeds its default number of tokens."""
     from vllm.engine import arg_utils
     from vllm.usage.usage_lib import UsageContext
 
@@ -62,16 +62,16 @@ def test_a_gpu_processes_enough_tokens_at_once(monkeypatch):
 
 
 def test_sleep_tags():
-    """vllm_sampler.py wakes each part by its name. A further part would stay asleep."""
+    """vllm_engine.py wakes each part by its name. A further part would stay asleep."""
     assert set(resolve_name("vllm.v1.executor.abstract:SLEEP_TAGS")) == set(SLEEP_TAGS)
 
 
-@pytest.mark.parametrize("gpu_gib", [8, 23.6, 80])
+@pytest.mark.parametrize("gpu_gib", [4, 8, 80])
 def test_cuda_graphs_cover_all_running_responses(gpu_gib):
-    """vllm_sampler.py asks for them. vLLM's own limit is 512, and the GPU of 23.6 GiB runs an odd number above it."""
+    """vllm_settings.py asks for them. vLLM's own limit is 512."""
     from vllm.config import CompilationConfig, CUDAGraphMode, VllmConfig
 
-    options, config = build_options(gpu_gib), VllmConfig()
+    options, config = choose(gpu_gib).to_options(), VllmConfig()
     config.model_config = Mock(enforce_eager=False)
     config.scheduler_config.max_num_seqs = running = options["max_num_seqs"]
     config.scheduler_config.max_num_batched_tokens = 2 * MAX_RUNNING
@@ -82,7 +82,7 @@ def test_cuda_graphs_cover_all_running_responses(gpu_gib):
 
 
 def test_key_of_compiled_code():
-    """vllm_adapters.py puts the adapters' rank into `additional_config`, so that each rank compiles its own code."""
+    """vllm_loader.py puts the adapters' rank into `additional_config`, so that each rank compiles its own code."""
     config = resolve_name("vllm.config:VllmConfig")
     first, same, other = (config(additional_config={"rank": rank}).compile_factors() for rank in (4, 4, 8))
     assert first == same != other

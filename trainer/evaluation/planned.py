@@ -4,11 +4,12 @@ The key is a hash of the values in effect. Spelling, order, paths, API keys and 
 """
 
 import inspect
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from minrl.config import TaskConfig
+from minrl.config import TaskConfig, TrialConfig
+from minrl.config.choices import GeneratorBackend
 from minrl.core.errors import ConfigError
 from minrl.core.file_hashes import hash_json
 from minrl.core.masking import mask_certain_secrets
@@ -60,6 +61,29 @@ class KnownResult(NamedTuple):
     settings: tuple[str, ...]
     measured: Mapping[str, Any] | None = None
     files: ResultFiles = ResultFiles()
+
+
+def _can_take_over_vllm(planned: PlannedEvaluation, trial: TrialConfig) -> bool:
+    """Whether the evaluation samples with vLLM in the way that the trial's training does."""
+
+    def list_engine_settings(config: TrialConfig) -> list[object]:
+        return [config.rollout.backend, config.rollout.gpu_memory_utilization, config.engine.dtype]
+
+    if planned.value is None or trial.rollout.backend is not GeneratorBackend.vllm:
+        return False
+    return list_engine_settings(planned.value.apply_to(trial)) == list_engine_settings(trial)
+
+
+def needs_process_for_evaluations(evaluations: Iterable[PlannedEvaluation], trial: TrialConfig) -> bool:
+    """Whether one of them needs a sampler of its own on a GPU, whose memory the training has not all given back."""
+    sampled = (planned for planned in evaluations if planned.value is not None)
+    return trial.resources.gpus > 0 and not all(_can_take_over_vllm(planned, trial) for planned in sampled)
+
+
+def find_later_limit(evaluations: Iterable[PlannedEvaluation], trial: TrialConfig) -> int:
+    """The most tokens of a response in those evaluations that take over the trial's vLLM; 0 without any."""
+    values = (planned.value for planned in evaluations if _can_take_over_vllm(planned, trial))
+    return max((value.sampling.max_response_length for value in values if value is not None), default=0)
 
 
 def plan_evaluation_of_trial(named: NamedEvaluation, trial: Recipe) -> PlannedEvaluation:

@@ -2,7 +2,6 @@
 
 import logging
 from collections.abc import Callable, Sequence
-from contextlib import closing
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -36,7 +35,7 @@ from minrl.trainer.evaluation.metrics import (
     compute_evaluation_metrics,
     rows_by_set_and_difficulty,
 )
-from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
+from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache, open_policy_samplers
 from minrl.trainer.evaluation.request import EvaluationRequest
 from minrl.trainer.evaluation.rules import (
     SINGLE_TURN_HINT,
@@ -205,7 +204,7 @@ def run_evaluation(
     if sets_thread_count(request.overrides):
         torch.set_num_threads(plan.config.engine.threads)
     try:
-        with closing(PolicySamplerCache()) as samplers:
+        with open_policy_samplers(plan.subjects) as samplers:
             groups = [
                 _sample_and_grade_model(plan, index, make_progress_callback(model), samplers)
                 for index, model in enumerate(plan.subjects)

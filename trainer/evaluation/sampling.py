@@ -176,8 +176,7 @@ def can_share_sampler(first: TrialConfig, second: TrialConfig) -> bool:
 def merge_sampler_configs(configs: Sequence[TrialConfig]) -> TrialConfig:
     """The settings of one sampler for these evaluations. It has the lowest limit on responses, and the others raise it.
 
-    vLLM's sleep mode is off, because nothing is trained. After sleeping, it would keep memory that a second model
-    needs.
+    vLLM does not sleep, because nothing is trained.
     """
     limits = [config.rollout.max_response_length for config in configs]
     rollout = replace(

@@ -48,6 +48,11 @@ class LengthLimits:
     response: int
     positions: int | None
 
+    @property
+    def max_sequence_length(self) -> int:
+        """The most tokens of a prompt with its response."""
+        return self.tokens + self.response_limit(self.tokens)
+
     def raised_to(self, response: int | None) -> LengthLimits:
         """The limits for an evaluation whose responses may have so many tokens, if that is more than in training."""
         return replace(self, response=max(self.response, response or 0))

@@ -14,6 +14,8 @@ _NEVER_KEPT = (
     "model.base_seed",
     "model.chat_template",
     "resources",
+    "rollout.gpu_memory_utilization",
+    "rollout.sleep",
     "task.threshold_confirmed",
     "trainer.stop_at",
     "trainer.stop_below",

@@ -1,32 +1,21 @@
 """Makes vLLM's linear layers compute with the trainer's `linear_with_adapter`. Import it only inside `VllmIsolation`.
 
 verl and prime-rl use vLLM's own LoRA. That adds the adapter's output to a rounded product, and so loses small updates.
-Here, a model loader gives each linear layer an adapter before vLLM compiles the model. The adapters are updated in
+Here, `vllm_loader` gives each linear layer an adapter before vLLM compiles the model. The adapters are updated in
 place, because CUDA graphs keep their addresses.
 """
 
-import copy
 from collections.abc import Mapping
 from typing import Any
 
 import torch
 from torch import Tensor
-from vllm.config import get_current_vllm_config
+from torch.nn import functional
 from vllm.model_executor.layers.linear import LinearBase, UnquantizedLinearMethod
-from vllm.model_executor.model_loader import register_model_loader
-from vllm.model_executor.model_loader.default_loader import DefaultModelLoader
 from vllm.model_executor.models.interfaces import supports_lora
 
 from minrl.trainer.models.adapter_weights import LoraAdapter, linear_with_adapter, stack_adapters
 from minrl.trainer.sampling.vllm_weights import to_hf_weight_names
-
-LOAD_FORMAT = "minrl_adapters"
-RANK_KEY = "minrl_adapter_rank"
-
-
-def build_adapter_options(rank: int) -> dict[str, Any]:
-    """The options of `vllm.LLM` for adapters of this rank. `additional_config` also keys its cache of compiled code."""
-    return {"load_format": LOAD_FORMAT, "additional_config": {RANK_KEY: rank}}
 
 
 def list_adaptable_weights(model: Any) -> set[str]:
@@ -57,7 +46,10 @@ def find_mismatched_adapters(model: Any, adapters: Mapping[str, LoraAdapter]) ->
 def _stack_layer_adapters(layer: Any, adapters: Mapping[str, LoraAdapter]) -> LoraAdapter:
     if adapters.keys().isdisjoint(layer.adapter_sources):
         return LoraAdapter(torch.zeros_like(layer.adapter_down), torch.zeros_like(layer.adapter_up))
-    return stack_adapters([adapters[name] for name in layer.adapter_sources])
+    down, up = stack_adapters([adapters[name] for name in layer.adapter_sources])
+    if spare := len(layer.adapter_down) - len(down):  # the engine was started for a higher rank
+        down, up = functional.pad(down, (0, 0, 0, spare)), functional.pad(up, (0, spare))
+    return LoraAdapter(down, up)
 
 
 def _adapted_layers(model: Any) -> list[Any]:
@@ -80,23 +72,13 @@ class AdaptedLinearMethod(UnquantizedLinearMethod):  # type: ignore[misc]
         return torch.ops.minrl.adapted_linear(x, layer.weight, bias, layer.adapter_down, layer.adapter_up)
 
 
-@register_model_loader(LOAD_FORMAT)
-class AdapterModelLoader(DefaultModelLoader):  # type: ignore[misc]
-    """Loads the base model as usual, and adds adapters of zeros."""
-
-    def __init__(self, load_config: Any) -> None:
-        default_config = copy.copy(load_config)
-        default_config.load_format = "auto"
-        super().__init__(default_config)
-
-    def load_weights(self, model: Any, model_config: Any) -> None:
-        super().load_weights(model, model_config)
-        if not supports_lora(model):  # such a model may reorder the rows of its weights
-            return
-        rank = get_current_vllm_config().additional_config[RANK_KEY]
-        for name, layer in model.named_modules():
-            if isinstance(layer, LinearBase) and isinstance(layer.quant_method, UnquantizedLinearMethod):
-                _add_adapter(layer, to_hf_weight_names(f"{name}.weight", model.packed_modules_mapping), rank)
+def add_adapters(model: Any, rank: int) -> None:
+    """Gives each linear layer of vLLM's `model` an adapter of zeros."""
+    if not supports_lora(model):  # such a model may reorder the rows of its weights
+        return
+    for name, layer in model.named_modules():
+        if isinstance(layer, LinearBase) and isinstance(layer.quant_method, UnquantizedLinearMethod):
+            _add_adapter(layer, to_hf_weight_names(f"{name}.weight", model.packed_modules_mapping), rank)
 
 
 def _add_adapter(layer: Any, sources: list[str], rank: int) -> None:

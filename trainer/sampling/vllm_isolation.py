@@ -5,6 +5,7 @@ vLLM assumes that the process is its own:
 - It opens torch.distributed's default group, which an engine with several ranks needs, and closes any group when it
   ends.
 - Its worker sets the number of threads.
+- In its batch-invariant mode, it replaces kernels of PyTorch for good. So it never sees that variable.
 - At its end, the garbage collector checks all modules again, although trials have frozen them.
 """
 
@@ -42,9 +43,7 @@ class VllmIsolation:
     That includes its start and its end.
     """
 
-    def __init__(self, same_bits: bool = False) -> None:
-        """`same_bits` makes vLLM use kernels whose results do not depend on the other requests in a batch."""
-        self._same_bits = same_bits
+    def __init__(self) -> None:
         self._groups: dict[str, Any] = {name: {} for name in GROUP_TABLES}
         self._groups |= {"_world": c10d._World(), "_group_count": next(GROUP_COUNTER_STARTS)}
         self._threads: int | None = None  # as vLLM has left them
@@ -57,9 +56,8 @@ class VllmIsolation:
             undo.enter_context(_keep_modules_frozen())
             for name, value in VLLM_ENVIRONMENT.items():
                 os.environ.setdefault(name, value)
-            if self._same_bits and BATCH_INVARIANT_VARIABLE not in os.environ:
-                os.environ[BATCH_INVARIANT_VARIABLE] = "1"
-                undo.callback(os.environ.pop, BATCH_INVARIANT_VARIABLE)  # a later trial must not inherit it
+            if (users_value := os.environ.pop(BATCH_INVARIANT_VARIABLE, None)) is not None:
+                undo.callback(os.environ.update, {BATCH_INVARIANT_VARIABLE: users_value})
             yield
 
     def iter_with_trainer_groups[T](self, items: Iterable[T]) -> Iterator[T]:

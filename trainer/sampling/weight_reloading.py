@@ -1,7 +1,6 @@
 """Gives the weights to a sampler that discards them while it sleeps.
 
-vLLM could keep them in the host's memory instead. But it pins them in blocks that are rounded up to powers of two,
-which takes 27 GiB on each rank of a model with 7 B parameters.
+vLLM could keep them in the host's memory instead. But most of them are outdated by the time that it wakes up.
 """
 
 from collections.abc import Callable, Iterable, Sequence

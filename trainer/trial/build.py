@@ -10,11 +10,10 @@ import torch
 
 from minrl.config import TrialConfig, every_rank_samples, is_pretrained
 from minrl.config.choices import Baseline, EngineBackend, GeneratorBackend
-from minrl.config.device import configure_determinism, pick_device, runs_on_gpu
+from minrl.config.device import configure_determinism, pick_device
 from minrl.config.machine import require_vllm_and_compilers, resolve_frozen_model_path
 from minrl.config.schema import uses_vllm_sleep
 from minrl.core.errors import ConfigError
-from minrl.core.nonfatal import warn_on_error
 from minrl.core.seeds import derive_seed
 from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import Task
@@ -37,19 +36,23 @@ from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from minrl.trainer.sampling.weight_reloading import WeightReloadingSampler
 from minrl.trainer.step.components import TrialComponents
-from minrl.trainer.trial.forecast.memory import GIB
-from minrl.trainer.trial.forecast.recomputation import fit_to_gpu, format_fitted_settings
+from minrl.trainer.trial.gpu_fit import choose_micro_batches, choose_vllm_memory
 from minrl.trainer.trial.unread_settings import describe_unread_settings
 
 log = logging.getLogger(__name__)
 
 
 def build_components(
-    config: TrialConfig, base: Path, launcher: RankLauncher, policies: Mapping[str, Path] | None = None
+    config: TrialConfig,
+    base: Path,
+    launcher: RankLauncher,
+    policies: Mapping[str, Path] | None = None,
+    later_limit: int = 0,
 ) -> TrialComponents:
     """The components of a trial that starts from the model in the folder `base`. `launcher` starts the other ranks.
 
     policies: the folders of those of `model.others` that are policies of other variants.
+    later_limit: as in `TrialSetup`.
     """
     others = {
         name: (policies or {}).get(name) or resolve_frozen_model_path(name, path)
@@ -60,8 +63,8 @@ def build_components(
             "model.path is a policy with a merged LoRA adapter, and bfloat16 would lose its small updates: "
             "continue its own trial, or set engine.dtype=float32"
         )
-    components = _build_policy_components(_fit_to_this_gpu(config), base, launcher)
-    try:  # last, because vLLM measures the free memory of the GPU
+    components = _build_policy_components(choose_micro_batches(config), base, launcher, later_limit)
+    try:
         for line in describe_unread_settings(config):
             components.effects.warn(line)
         if isinstance(components.engine, TorchEngine):
@@ -77,14 +80,6 @@ def build_components(
     except BaseException:
         close_components(components)
         raise
-
-
-def _fit_to_this_gpu(config: TrialConfig) -> TrialConfig:
-    if config.engine.fit_to_gpu and runs_on_gpu(config):
-        with warn_on_error("the choice of micro-batches"):
-            config = fit_to_gpu(config, torch.cuda.mem_get_info()[1] / GIB)
-            log.info("chosen for this GPU: %s", format_fitted_settings(config))
-    return config
 
 
 def _build_frozen_models(components: TrialComponents, base: Path, others: Mapping[str, Path]) -> FrozenModels:
@@ -105,7 +100,9 @@ def close_components(components: TrialComponents) -> None:
         stack.callback(components.engine.close)
 
 
-def _build_policy_components(config: TrialConfig, base: Path, launcher: RankLauncher) -> TrialComponents:
+def _build_policy_components(
+    config: TrialConfig, base: Path, launcher: RankLauncher, later_limit: int
+) -> TrialComponents:
     torch.set_num_threads(config.engine.threads)
     configure_determinism(config)
     device = pick_device(config)
@@ -118,8 +115,12 @@ def _build_policy_components(config: TrialConfig, base: Path, launcher: RankLaun
             log.info("%s", note)
     order = ProblemOrder(data.training, config.rollout.prompts_per_step, config.seed)
     assert data.prompts is not None  # the base model has a tokenizer
-    components = _build_engine_and_sampler(config, base, launcher, task, order, device, data.prompts.longest)
-    if config.rollout.backend is GeneratorBackend.vllm and uses_vllm_sleep(config):
+    require_vllm_and_compilers(config)
+    config = choose_vllm_memory(config, data.prompts.longest, later_limit)
+    components = _build_engine_and_sampler(
+        config, base, launcher, task, order, device, data.prompts.longest, later_limit
+    )
+    if uses_vllm_sleep(config):
         components = replace(components, sampler=WeightReloadingSampler(components.sampler, components.engine.weights))
     return replace(components, data=data)
 
@@ -132,13 +133,14 @@ def _build_engine_and_sampler(
     order: ProblemOrder,
     device: torch.device,
     max_prompt_tokens: int,
+    later_limit: int,
 ) -> TrialComponents:
     """Loads the models, and returns the trial's components with their engine and sampler."""
     dtype = get_compute_dtype(config.engine, device)
     if config.engine.backend is EngineBackend.deepspeed:
-        return _build_deepspeed_components(config, base, launcher, task, order, device, max_prompt_tokens)
-    if config.rollout.backend is GeneratorBackend.vllm:  # first, because it measures the free memory of the GPU
-        sampler = build_sampler(config, base, None, device, max_prompt_tokens)
+        return _build_deepspeed_components(config, base, launcher, task, order, device, max_prompt_tokens, later_limit)
+    if config.rollout.backend is GeneratorBackend.vllm:  # first, because its whole share must be free at its start
+        sampler = build_sampler(config, base, None, device, max_prompt_tokens, later_limit)
         try:
             return TrialComponents(config, task, order, sampler, _build_torch_engine(config, base, device), dtype=dtype)
         except BaseException:
@@ -182,15 +184,15 @@ def _build_deepspeed_components(
     order: ProblemOrder,
     device: torch.device,
     prompt_tokens: int,
+    later_limit: int,
 ) -> TrialComponents:
-    require_vllm_and_compilers(config)
     # Imported here because most runs do not need it and it takes seconds.
     from minrl.trainer.engines.deepspeed_critic import DeepSpeedEngineWithCritic
     from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
     from minrl.trainer.sampling.distributed import DistributedSampler
     from minrl.trainer.trial.rank_worker import build_rank_worker
 
-    rank_config = RankConfig(config, base, 0, config.engine.ranks, prompt_tokens)
+    rank_config = RankConfig(config, base, 0, config.engine.ranks, prompt_tokens, later_limit=later_limit)
     controller = RankController(rank_config, launcher, lambda world: build_rank_worker(rank_config, world))
     engine = DeepSpeedEngine(config, controller)
     try:  # after the ranks have connected, so that no model loads in vain

@@ -3,6 +3,7 @@
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 
 from minrl.core.errors import ConfigError, MachineError, NewProcessError
 from minrl.records.checksums import write_checksums
@@ -83,7 +84,8 @@ def record_any_exit(trial: RunningTrial) -> Iterator[None]:
 
 def _record_failure(trial: RunningTrial, error: Exception) -> Exception:
     """Ends the trial as failed. Returns the error to show, which may have advice."""
-    cause = memory.explain_out_of_memory(error, trial.config) or error
+    in_effect = trial.components.config.rollout if hasattr(trial, "components") else trial.config.rollout
+    cause = memory.explain_out_of_memory(error, replace(trial.config, rollout=in_effect)) or error
     message = str(cause) if isinstance(cause, ConfigError | MachineError) else f"{type(error).__name__}: {error}"
     report = find_error_report(error)
     rank = "" if report is None else f" (rank {report.rank} of {report.ranks})"

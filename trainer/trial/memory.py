@@ -11,7 +11,9 @@ import psutil
 import torch
 
 from minrl.config import TrialConfig
+from minrl.config.choices import GeneratorBackend
 from minrl.config.device import reset_peak_gpu_memory, runs_on_gpu, update_peak_gpu_memory
+from minrl.config.schema import shares_gpu
 from minrl.core import keys
 from minrl.core.allocator import keep_freed_memory, release_memory, stop_keeping_freed_memory
 from minrl.core.errors import MachineError
@@ -46,8 +48,9 @@ def release_eagerly_if_low(config: TrialConfig) -> None:
 
 def explain_out_of_memory(error: Exception, config: TrialConfig) -> MachineError | None:
     """An error with advice if `error` means that memory has run out, on any device. Otherwise None."""
-    if "out of memory" in str(error) and "cumem_allocator" in str(error):  # vLLM could not wake up
-        share = max(round(config.rollout.gpu_memory_utilization * 0.75, 2), 0.01)
+    share = config.rollout.gpu_memory_utilization
+    if share and "out of memory" in str(error) and "cumem_allocator" in str(error):  # vLLM could not wake up
+        share = max(round(share * 0.75, 2), 0.01)
         return MachineError(
             f"out of memory, as vLLM took back its share of the GPU: add rollout.gpu_memory_utilization={share} and "
             "run the same command again to resume"
@@ -59,6 +62,8 @@ def explain_out_of_memory(error: Exception, config: TrialConfig) -> MachineError
     settings = f"engine.micro_batch_tokens={max(config.engine.micro_batch_tokens // 2, 1)}"
     if config.resources.gpus and not config.engine.gradient_checkpointing:  # one sequence may fill a micro-batch
         settings += " engine.gradient_checkpointing=true"
+    if config.rollout.backend is GeneratorBackend.vllm and not (config.rollout.sleep or shares_gpu(config)):
+        settings += " rollout.sleep=true"
     return MachineError(
         f"out of memory: add {settings} and run the same command again to resume. "
         "docs/troubleshooting.md lists more settings that save memory"

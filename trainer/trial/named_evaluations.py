@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Sequence
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -35,7 +35,7 @@ from minrl.trainer.evaluation.of_trial import (
     select_problems,
 )
 from minrl.trainer.evaluation.planned import PlannedEvaluation
-from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
+from minrl.trainer.evaluation.policy_sampler import open_policy_samplers
 from minrl.trainer.evaluation.result_files import describe_loaded_files
 from minrl.trainer.evaluation.rules import ModelRules, has_episode_rules
 from minrl.trainer.evaluation.sampling import LoadedModel, can_share_sampler, load_saved_model, merge_sampler_configs
@@ -74,7 +74,7 @@ def evaluate_trial(record: TrialRecord, planned: PlannedEvaluation, bases_dir: P
     torch.set_num_threads(config.engine.threads)
     reset_custom_modules(config)
     # An evaluation that names code has no submitted copy of it.
-    with freeze_custom_code(config), ExitStack() as tasks, closing(PolicySamplerCache()) as samplers:
+    with freeze_custom_code(config), ExitStack() as tasks:
         saved = _find_saved_policies(record, config)
         opened = [_open_evaluation(record, planned, config, saved[Weights.last], tasks)]
         opened += _open_companions(record, planned, config, saved[Weights.last], tasks)
@@ -82,6 +82,7 @@ def evaluate_trial(record: TrialRecord, planned: PlannedEvaluation, bases_dir: P
             log.warning("the base model is missing or has changed since training, so it is not evaluated")
         else:
             saved[Weights.base] = EvaluatedModel(str(record.path), str(base[1]), None)
+        samplers = tasks.enter_context(open_policy_samplers(saved.values()))
         sampler_config, status = merge_sampler_configs([each.config for each in opened]), record.status()
         assert status is not None
 

@@ -40,11 +40,10 @@ def build_rank_worker(rank_config: RankConfig, world: TrialProcessGroup) -> Rank
     config = rank_config.config
     torch.set_num_threads(config.engine.threads)
     device = pick_device(config)
-    # The sampler comes first: vLLM takes a share of the GPU's memory, and measures how much is free.
-    has_sampler = every_rank_samples(config)
-    local_sampler = (
-        build_sampler(config, rank_config.base, None, device, rank_config.prompt_tokens) if has_sampler else None
-    )
+    local_sampler = None
+    if every_rank_samples(config):  # first, because vLLM's whole share must be free at its start
+        lengths = rank_config.prompt_tokens, rank_config.later_limit
+        local_sampler = build_sampler(config, rank_config.base, None, device, *lengths)
     try:
         dtype = get_compute_dtype(config.engine, device)
         policy, reference = load_training_models(rank_config.base, dtype, config, device)

@@ -68,7 +68,8 @@ def load_components(trial: RunningTrial) -> None:
     trial.base_model = ensure_base_model(trial.config, trial.setup.bases_dir, base=trial.base_id)
     reset_custom_modules(trial.config)  # a trunk, or the training of the base model, may have used them
     launcher = trial.setup.launcher or LocalLauncher()
-    trial.components = build_components(trial.config, trial.base_model, launcher, trial.other_policies)
+    later_limit = trial.setup.later_limit
+    trial.components = build_components(trial.config, trial.base_model, launcher, trial.other_policies, later_limit)
 
 
 def restore_checkpoint(trial: RunningTrial) -> None:

@@ -53,12 +53,13 @@ def run_trial(
     on_phase: Callable[[int, str], None] | None = None,
     base: str | None = None,
     forks: ForkPlan = NO_FORKS,
+    later_limit: int = 0,
 ) -> Generator[TrialStatus]:
     """Locks the folder `path`, and runs its trial. `TrialSetup` and `ForkPlan` explain the arguments.
 
     Raises `ConfigError` if another process runs the trial.
     """
-    setup = TrialSetup(config, identity, path, bases_dir, tracking, launcher, on_phase, base)
+    setup = TrialSetup(config, identity, path, bases_dir, tracking, launcher, on_phase, base, later_limit=later_limit)
     with lock_trial_dir(path):
         yield from run_locked_trial(setup, forks=forks)
 

@@ -41,6 +41,7 @@ class TrialSetup:
         base_id: The id of the base model, if the caller has it already.
         overrides: The settings as the user wrote them.
         pause_step: The step after which it saves its state and policy, and stops without a final evaluation.
+        later_limit: The most tokens of a response in the named evaluations that will take over the trial's vLLM.
     """
 
     config: TrialConfig
@@ -53,6 +54,7 @@ class TrialSetup:
     base_id: str | None = None
     overrides: Sequence[str] | None = None
     pause_step: int | None = None
+    later_limit: int = 0
 
 
 class RunningTrial:

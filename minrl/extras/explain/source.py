@@ -209,12 +209,14 @@ def _check_memory(config: TrialConfig, base: Path) -> None:
     Policy, reference and gradient each take 4 bytes per weight. With LoRA there is one model, with 2 or more.
     """
     device = pick_device(config)
-    needed = read_decoder_shape(ModelConfig(path=str(base))).parameters * (2 if config.model.lora_rank else 12)
+    parameters = read_decoder_shape(ModelConfig(path=str(base))).parameters
+    needed = parameters * (2 if config.model.lora_rank else 12)
     total = psutil.virtual_memory().total
     if device.type == "cuda":
         total = torch.cuda.get_device_properties(device).total_memory
         if config.rollout.backend is GeneratorBackend.vllm:
-            needed += int(total * config.rollout.gpu_memory_utilization)
+            share = config.rollout.gpu_memory_utilization  # without one, it needs at least its copy of the weights
+            needed += int(total * share) if share else 2 * parameters
     if needed > total:
         raise ConfigError(
             f"the policy and its reference need {needed / 1e9:.0f} GB on one device, which has {total / 1e9:.0f} GB: "

@@ -3,9 +3,16 @@
 from operator import attrgetter
 
 from minrl.config import EngineConfig, RolloutConfig, TrialConfig
+from minrl.config.accelerators import ACCELERATORS
 from minrl.config.choices import EngineBackend, GeneratorBackend, Offload
 from minrl.config.schema import uses_vllm_sleep
+from minrl.core.gpus import read_gpu_memory_gib
 from minrl.trainer.trial.forecast.fitting import Settings, with_settings
+from minrl.trainer.trial.forecast.memory import GIB
+from minrl.trainer.trial.forecast.memory_fit import AvailableGpus, ModelSizes
+from minrl.trainer.trial.forecast.recomputation import fit_to_gpu
+from minrl.trainer.trial.forecast.scenarios import PROMPT_TOKENS
+from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 from minrl.trainer.trial.rehearsal.job import ExhaustedMemory
 
 MAX_TOKENS = 16384  # of a micro-batch. A far larger limit may never be reached, so halving it would change nothing
@@ -57,4 +64,12 @@ def _reduce_tokens_in_flight(config: TrialConfig, divisor: int) -> dict[str, obj
 
 
 def _reduce_vllm_memory_share(config: TrialConfig) -> dict[str, object]:
-    return {"rollout.gpu_memory_utilization": round(config.rollout.gpu_memory_utilization * VLLM_SHRINK_FACTOR, 2)}
+    share = config.rollout.gpu_memory_utilization
+    if share is None:  # the trial has chosen one for its GPU, in the same way as the forecast
+        name = config.resources.accelerator
+        memory_gib = read_gpu_memory_gib() or (ACCELERATORS[name].memory_gib if name else None)
+        if memory_gib is None:
+            return {}
+        sizes, gpus = ModelSizes(read_decoder_shape(config.model), PROMPT_TOKENS), AvailableGpus("", memory_gib)
+        share = sizes.estimate_memory(fit_to_gpu(config, memory_gib), gpus.device).sampler / GIB / memory_gib
+    return {"rollout.gpu_memory_utilization": max(0.01, round(share * VLLM_SHRINK_FACTOR, 2))}

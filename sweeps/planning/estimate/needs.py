@@ -17,6 +17,7 @@ from minrl.core.machine_check import format_bytes
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.estimate.duration import compute_local_concurrency, compute_makespan, find_measured_speed
 from minrl.sweeps.planning.trials import PlannedTrial, estimate_needs
+from minrl.trainer.evaluation.planned import find_later_limit
 from minrl.trainer.trial.display.tables import build_estimate_table
 from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate_gpu_memory_share, estimate_trial_resources
 from minrl.trainer.trial.forecast.shapes import describe_unknown_size, list_unknown_sizes
@@ -166,8 +167,9 @@ def group_variants_by_estimate(
     needs: dict[TrialEstimate, list[str]] = {}
     for name, trial in first_trials.items():
         prompt_tokens, mean_prompt, heldout = _measure_problem_sizes(trial.config, size_cache)
+        config, later_limit = drop_unused_accelerator(trial.config), find_later_limit(trial.evaluations, trial.config)
         need = estimate_trial_resources(
-            drop_unused_accelerator(trial.config), prompt_tokens, heldout=heldout, gpus=gpus, mean_prompt=mean_prompt
+            config, prompt_tokens, heldout=heldout, gpus=gpus, mean_prompt=mean_prompt, later_limit=later_limit
         )
         needs.setdefault(need, []).append(name)
     return needs

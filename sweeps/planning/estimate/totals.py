@@ -6,6 +6,7 @@ from pathlib import Path
 
 from minrl.config import TrialConfig
 from minrl.config.base_evaluation import base_evaluation_settings
+from minrl.config.choices import GeneratorBackend
 from minrl.core.durations import format_duration
 from minrl.sweeps.grid.values import GpuPrice
 from minrl.sweeps.planning.estimate.duration import find_measured_speed
@@ -17,7 +18,9 @@ from minrl.sweeps.planning.estimate.needs import (
     group_variants_by_estimate,
 )
 from minrl.sweeps.planning.trials import PlannedTrial
+from minrl.trainer.evaluation.planned import needs_process_for_evaluations
 from minrl.trainer.trial.display.tables import format_with_si_prefix
+from minrl.trainer.trial.forecast.compute_time import VLLM_COMPILE_SECONDS
 from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate_trial_resources
 from minrl.trainer.trial.machine_needs import drop_unused_accelerator, peak_disk_bytes
 
@@ -69,12 +72,19 @@ def forecast_sweep_totals(trials: Sequence[PlannedTrial], needs: VariantsByEstim
     times = []
     added_seconds: dict[str, tuple[float, ...]] = {}
     marks = mark_base_evaluations(trials)
+    compiled: set[tuple[str | None, int]] = set()
     for trial, evaluates_base, added in zip(trials, marks, list_evaluation_work(trials), strict=True):
         need = by_variant[get_grid_cell_name(trial)]
         if need.seconds is None or need.seconds_range is None:
             return SweepTotals(None, 0.0, disk, "")
         scenarios = (need.seconds, *need.seconds_range)
         parts = [tuple(seconds.trial + (seconds.base if evaluates_base else 0.0) for seconds in scenarios)]
+        waiting = need.seconds.start if needs_process_for_evaluations(trial.evaluations, trial.config) else 0.0
+        model = trial.config.model.path, trial.config.model.lora_rank
+        if trial.config.rollout.backend is GeneratorBackend.vllm and model not in compiled:
+            compiled.add(model)
+            waiting += VLLM_COMPILE_SECONDS
+        parts.append((waiting,) * len(scenarios))
         for work in added:
             if (key := repr(work)) not in added_seconds:
                 added_seconds[key] = work.forecast_seconds()

@@ -15,7 +15,7 @@ from minrl.core.errors import ConfigError, SyncError
 from minrl.core.rollout import Problem
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.evaluation.evaluated_model import resolve_evaluated_model
-from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
+from minrl.trainer.evaluation.policy_sampler import open_policy_samplers
 from minrl.trainer.models.adapter_weights import LoraAdapter, linear_with_adapter
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.lora import load_training_models, trainable_parameters
@@ -109,11 +109,12 @@ def test_one_sampler_evaluates_adapters_and_their_base_like_merged_models(sample
     }
     assert len({model.identity for model in models.values()}) == len(models)
     used, texts = {}, {}
-    with closing(PolicySamplerCache()) as samplers:
+    with open_policy_samplers(models.values()) as samplers:
         for name, model in models.items():
             used[name] = samplers.load_policy(model, config, prompt_tokens=8)
             texts[name] = [rollout.response for rollout in sample(used[name])]
-    assert used["first"] is used["base"] is used["second"] is not used["merged"]
+    if sampler == "vllm":
+        assert len({id(each._engine) for each in used.values()}) == 1
     assert texts["base"] != texts["first"] != texts["second"] == texts["merged"]
     if dtype == "bfloat16":  # in float32, only the adapters' base is rounded
         assert texts["base"] == texts["untrained"]
@@ -133,8 +134,12 @@ def test_vllm_reads_adapters_back_and_frees_its_layers(sampler, tmp_path, monkey
         monkeypatch.undo()
         generator.load_weights(engine.weights())
         sample(generator)
-        [layer] = generator._llm.apply_model(lambda model: weakref.ref(model.model.layers[0].self_attn.qkv_proj))
-        [kept] = generator._llm.apply_model(lambda model: model.model.layers[0].mlp.down_proj)  # as compiled code may
+        [layer] = generator._engine._llm.apply_model(
+            lambda model: weakref.ref(model.model.layers[0].self_attn.qkv_proj)
+        )
+        [kept] = generator._engine._llm.apply_model(
+            lambda model: model.model.layers[0].mlp.down_proj
+        )  # as compiled code may
     gc.collect()
     assert layer() is None
     assert kept.weight.numel() == kept.adapter_up.numel() == 0
@@ -145,7 +150,7 @@ def test_the_rehearsal_finds_a_wrong_adapter_in_vllm_after_a_sleep(fault, tmp_pa
     config = compose([*SETTINGS, "rollout=vllm"])
     engine = adapted_engine(config, tmp_path, size=1e-4)
     with closing(build_sampler(config, tmp_path, None, CPU, prompt_tokens=8)) as generator:
-        llm = generator._llm
+        llm = generator._engine._llm
         generator._config = replace(config.rollout, sleep=True)
         llm.sleep = lambda level: llm.apply_model(lambda model: discard_tensors(model.model.layers[0].mlp))
         llm.wake_up = lambda tags: None
@@ -174,7 +179,7 @@ def test_vllm_compiles_its_model_with_the_adapters_but_not_the_trainers(architec
     with closing(build_sampler(config, tmp_path, None, CPU, prompt_tokens=8)) as generator:
         later = adapted_engine(config, tmp_path / "later")
         [comparison] = compare_large_adapter(later, generator, config, (5, 6, 7))
-        [decoder] = generator._llm.apply_model(lambda model: model.model)
+        [decoder] = generator._engine._llm.apply_model(lambda model: model.model)
         assert decoder.compiled
         for policy in (earlier.policy, later.policy):
             [own], hook = (

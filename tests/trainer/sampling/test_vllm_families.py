@@ -11,7 +11,7 @@ from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.generation_defaults import save_generation_defaults
 from minrl.trainer.models.lora import load_training_models
 from minrl.trainer.models.saving import copy_base_model_files
-from minrl.trainer.sampling import vllm_sampler
+from minrl.trainer.sampling import vllm_engine
 from minrl.trainer.sampling.build import build_sampler
 from minrl.trainer.sampling.vllm_isolation import VllmIsolation
 from tests.model_families import FAMILIES, load_declared_class, update_once, write_family
@@ -85,19 +85,19 @@ def test_vllm_takes_the_settings_of_training_as_its_defaults(tmp_path):
 @pytest.mark.thorough
 def test_vllm_serves_a_saved_adapter_with_its_own_lora(tmp_path, monkeypatch):
     policy, base, tokens = save_trained_policy("qwen3", tmp_path), tmp_path / "base", [5, 6, 7]
-    start = vllm_sampler._start_vllm_engine
+    start = vllm_engine._start_vllm
     lora = {"enable_lora": True, "max_logprobs": 128}
-    monkeypatch.setattr(vllm_sampler, "_start_vllm_engine", lambda options: start(options | lora))
+    monkeypatch.setattr(vllm_engine, "_start_vllm", lambda options: start(options | lora))
     config = compose([f"model.path={base}", "rollout=vllm", "engine.dtype=bfloat16", "rollout.max_response_length=12"])
     expected = load_declared_class(policy)(torch.tensor([tokens])).logits[0, -1].log_softmax(-1).tolist()
     gaps = []
-    with closing(build_sampler(config, base, None, CPU, prompt_tokens=32)) as sampler, sampler._guest():
+    with closing(build_sampler(config, base, None, CPU, prompt_tokens=32)) as sampler, sampler._engine._isolation():
         from vllm import SamplingParams
         from vllm.lora.request import LoRARequest
 
         params = SamplingParams(max_tokens=1, logprobs=128, detokenize=False)
         for request in (LoRARequest("trained", 1, str(policy / "adapter")), None):
-            [result] = sampler._llm.generate({"prompt_token_ids": tokens}, params, lora_request=request)
+            [result] = sampler._engine._llm.generate({"prompt_token_ids": tokens}, params, lora_request=request)
             [logprobs] = result.outputs[0].logprobs
             gaps.append(max(abs(entry.logprob - expected[token]) for token, entry in logprobs.items()))
     assert gaps[0] < 0.02 < 0.1 < gaps[1]

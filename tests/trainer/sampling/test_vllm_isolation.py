@@ -11,7 +11,7 @@ import pytest
 import torch
 import torch.distributed as dist
 
-from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
+from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig, TrialConfig
 from minrl.config.choices import Architecture
 from minrl.config.sampling import GREEDY, SamplingOptions
 from minrl.core import keys
@@ -41,7 +41,7 @@ def written_base(folder: Path, shape: ModelConfig) -> Path:
 
 
 def started(base: Path, config: RolloutConfig = ROLLOUT) -> VllmSampler:
-    return VllmSampler(base, build_character_tokenizer(), config, torch.float32, CPU, prompt_tokens=20)
+    return VllmSampler(base, build_character_tokenizer(), TrialConfig(rollout=config), torch.float32, prompt_tokens=20)
 
 
 def engine_of(base: Path) -> TorchEngine:

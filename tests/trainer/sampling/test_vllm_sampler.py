@@ -12,7 +12,7 @@ import pytest
 import torch
 from transformers import PreTrainedModel
 
-from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
+from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig, TrialConfig
 from minrl.config.sampling import GREEDY, SamplingOptions
 from minrl.core import keys
 from minrl.core.errors import ConfigError, SyncError
@@ -95,7 +95,9 @@ def ends_in(base: Path) -> set[int]:
 
 def started(base: Path) -> VllmSampler:
     with mock.patch.dict(CPU_OPTIONS, kv_cache_memory_bytes=CACHE_BLOCKS * 32 * 1024):
-        return VllmSampler(base, build_character_tokenizer(), ROLLOUT, torch.float32, CPU, PROMPT_TOKENS)
+        return VllmSampler(
+            base, build_character_tokenizer(), TrialConfig(rollout=ROLLOUT), torch.float32, PROMPT_TOKENS
+        )
 
 
 def engine_of(base: Path) -> TorchEngine:
@@ -218,7 +220,7 @@ def assert_says_the_same(pair: Pair, groups: Sequence[Sequence[Rollout]]) -> Non
 
 @pytest.mark.parametrize(("number", "length"), [(5, 46), (1, 450), (3, 500)])
 def test_split_prompts_give_the_same_responses_with_asynchronous_scheduling(pair: Pair, number, length) -> None:
-    scheduling = pair.generator._llm.llm_engine.vllm_config.scheduler_config
+    scheduling = pair.generator._engine._llm.llm_engine.vllm_config.scheduler_config
     assert scheduling.async_scheduling
     assert scheduling.enable_chunked_prefill
     assert number * length > scheduling.max_num_batched_tokens
@@ -232,7 +234,7 @@ def test_split_prompts_give_the_same_responses_with_asynchronous_scheduling(pair
 def test_responses_that_outgrow_the_cache_are_drawn_all_the_same(pair: Pair) -> None:
     """The prompts fill the cache, and each response needs another block. So some must begin again."""
     problems = texts(CACHE_BLOCKS // 2 + 4, 62)
-    scheduler = pair.generator._llm.llm_engine.engine_core.engine_core.scheduler
+    scheduler = pair.generator._engine._llm.llm_engine.engine_core.engine_core.scheduler
     with mock.patch.object(scheduler, "_preempt_request", wraps=scheduler._preempt_request) as preempt:
         groups = pair.generator.sample(problems, 1, 4, SamplingOptions(stops=False))
     assert preempt.called
@@ -305,12 +307,12 @@ def test_one_weight_that_does_not_arrive_is_found_although_it_differs_by_one_bit
     """The log-probabilities could not show this."""
     old = {name: weight.clone() for name, weight in pair.engine.weights()}
     new = {name: weight.nextafter(weight + 1) for name, weight in old.items()}
-    outside = pair.generator._guest.iter_with_trainer_groups
+    outside = pair.generator._engine._isolation.iter_with_trainer_groups
 
     def losing_one(weights):
         return outside((name, old[name] if name.endswith(stale) else weight) for name, weight in weights)
 
-    monkeypatch.setattr(pair.generator._guest, "iter_with_trainer_groups", losing_one)
+    monkeypatch.setattr(pair.generator._engine._isolation, "iter_with_trainer_groups", losing_one)
     with pytest.raises(SyncError) as raised:
         pair.generator.load_weights(new.items())
     assert str(raised.value).endswith(named)
@@ -332,12 +334,12 @@ def test_a_sampler_that_sleeps_gets_its_weights_before_each_call(pair, monkeypat
 
     def sleep(level):
         calls.append(level)
-        generator._llm.apply_model(lambda model: [weight.data.zero_() for weight in model.parameters()])
+        generator._engine._llm.apply_model(lambda model: [weight.data.zero_() for weight in model.parameters()])
 
-    monkeypatch.setattr(generator, "_config", replace(ROLLOUT, sleep=True))
-    monkeypatch.setattr(generator, "_asleep", set())
-    monkeypatch.setattr(generator._llm, "sleep", sleep)
-    monkeypatch.setattr(generator._llm, "wake_up", lambda tags: calls.extend(tags))
+    monkeypatch.setattr(generator, "_sleeps", True)
+    monkeypatch.setattr(generator._engine, "_asleep", set())
+    monkeypatch.setattr(generator._engine._llm, "sleep", sleep)
+    monkeypatch.setattr(generator._engine._llm, "wake_up", lambda tags: calls.extend(tags))
     reloading = WeightReloadingSampler(generator, pair.engine.weights)
     assert [reloading.sample(FEW, 1, 0) for _ in range(2)] == [expected] * 2
     assert reloading.sample([], 2, 0) == []

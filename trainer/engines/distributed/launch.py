@@ -49,6 +49,7 @@ class RankConfig:
     port: int = 0
     code: CodeCopy = field(default_factory=get_active_copy)
     beside: Path | None = field(default_factory=get_code_search_folder)
+    later_limit: int = 0
 
 
 class RankLauncher(Protocol):

@@ -67,6 +67,7 @@ def build_estimate_table(estimate: TrialEstimate, title: str) -> TextTable:
         rows.append([f"  {name}", operations, _format_seconds(getattr(seconds, name)) if seconds else ""])
     if seconds:
         ranks = f"on {estimate.ranks} x {estimate.accelerator}"
+        rows.append(["the start", _format_seconds(seconds.start), "until the models are loaded"])
         rows.append(["a step's time", _format_seconds(seconds.step), ranks])
         rows.append(["an evaluation", _format_seconds(seconds.evaluation), ranks])
         if seconds.final:

@@ -2,13 +2,13 @@
 
 The time assumes that trainers reach the shares of a GPU's published figures below, and that nothing is rejected.
 Lengths, and the share of groups with an advantage, come from `scenarios`. Not included are custom grading, transfers
-between host and GPU (offload), links that are slower than NVLink (`transfers`), and the start. A trial logs its actual
+between host and GPU (offload), and links that are slower than NVLink (`transfers`). A trial logs its actual
 times under timing_s/*.
 benchmarks/studies/work.md compares the estimates with published runs.
 """
 
 import math
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import pairwise
 
 from minrl.config import TrialConfig, dynamic_sampling, every_rank_samples
@@ -33,11 +33,12 @@ from minrl.config.sampling import problems_per_sampler_call
 from minrl.trainer.models.decoder_shape import DecoderShape, Precision, count_recomputed_layers
 from minrl.trainer.models.prompt_sharing import count_stored_tokens
 from minrl.trainer.rewards.overlap import grades_in_background
-from minrl.trainer.sampling.vllm_limits import choose_max_running_responses, compute_workspace_bytes
+from minrl.trainer.sampling.vllm_sizes import SamplingLoad, VllmLayout, divide_vllm_memory
 from minrl.trainer.trial.forecast.memory import (
     MemoryEstimate,
     computes_in_bfloat16,
     forecast_stored_bytes,
+    forecast_vllm_model_bytes,
     sampler_has_own_weights,
     shares_prompts,
 )
@@ -62,6 +63,9 @@ LAUNCH_SECONDS = {  # per layer and token, for any number of responses: Python c
     GeneratorBackend.vllm: 1e-4,
 }
 CHECK_SECONDS = 2e-3  # for an answer, with two processes: 0.2 ms for numbers, and 4 ms for the tests' notations
+# The start of a trial's process: its imports, vLLM with compiled code, and reading the model.
+PROCESS_START_SECONDS, VLLM_START_SECONDS, LOADED_PARAMETERS_PER_S = 20.0, 25.0, 2e8
+VLLM_COMPILE_SECONDS = 60.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +94,7 @@ class TimeEstimate:
     score: or the answer checks that run meanwhile, if they take longer
     saving: what training waits for checkpoints and policies, in the whole trial
     base: the final evaluation of the base model. It is not part of `trial`, because trials share it
+    start: from the start of the process until its models are loaded, if vLLM has compiled this model before
     """
 
     sample: float
@@ -100,6 +105,7 @@ class TimeEstimate:
     saving: float
     trial: float
     base: float
+    start: float = 0.0
 
     @property
     def step(self) -> float:
@@ -277,9 +283,13 @@ def estimate_times(
     score = max(work.score_flops / speed, launch_seconds, work.responses * check_seconds)
     update = max(work.update_flops / speed, 3 * launch_seconds)
     trial = config.trainer.steps * (sample + score + update) + count_planned_evaluations(config) * evaluation + final
-    return TimeEstimate(
-        sample, score, update, evaluation, final, 0.0, trial, base=max(per_policy, default=0.0) + greedy
-    )
+    start, base = estimate_start_seconds(config, parameters), max(per_policy, default=0.0) + greedy
+    return TimeEstimate(sample, score, update, evaluation, final, 0.0, start + trial, base, start)
+
+
+def estimate_start_seconds(config: TrialConfig, parameters: int) -> float:
+    vllm = VLLM_START_SECONDS if config.rollout.backend is GeneratorBackend.vllm else 0.0
+    return PROCESS_START_SECONDS + vllm + parameters / LOADED_PARAMETERS_PER_S
 
 
 def count_update_passes(config: TrialConfig, work: StepWork) -> int:
@@ -323,15 +333,11 @@ def _sampling_seconds(
         )
         return seconds + (ROUND_SECONDS + running * DRAW_SECONDS if by_vllm else 0.0)
 
-    limit: float = responses
-    if by_vllm:
-        free_bytes = memory.sampler - parameters * width
-        running = choose_max_running_responses(
-            config.rollout, config.engine.ranks, free_bytes, shape.cache_bytes(width)
-        )
-        memory = replace(memory, sampler=memory.sampler - compute_workspace_bytes(running))
-        limit = min(responses, running)
-    concurrent = max(1.0, min(limit, max_concurrent_responses(config, shape, parameters, memory, lengths.prompt)))
+    limit: float = max_concurrent_responses(config, shape, memory, lengths.prompt)
+    if by_vllm:  # its cache has only the tokens that responses really get
+        limit *= (lengths.prompt + config.rollout.max_response_length) / (lengths.prompt + lengths.response)
+        limit = min(limit, _divide_vllm_share(config, shape, memory, lengths.prompt).max_running)
+    concurrent = max(1.0, min(responses, limit))
     rounds = responses * lengths.response / concurrent
     tail_rounds = max(0.0, config.rollout.max_response_length - rounds)
     prefill = shape.forward_flops(responses * lengths.prompt, 0, lengths.prompt / 2) / achieved_flops_per_second(
@@ -341,12 +347,17 @@ def _sampling_seconds(
 
 
 def max_concurrent_responses(
-    config: TrialConfig, shape: DecoderShape, parameters: int, memory: MemoryEstimate, prompt: float | None = None
+    config: TrialConfig, shape: DecoderShape, memory: MemoryEstimate, prompt: float | None = None
 ) -> float:
     """The number of responses of maximum length that the sampler can hold at once."""
     prompt = assumed_token_lengths(config).prompt if prompt is None else prompt
     tokens: float = config.rollout.max_tokens_in_flight
-    if config.rollout.backend is GeneratorBackend.vllm:  # a share of the GPU, minus its weights
-        width = 2 if computes_in_bfloat16(config) else 4
-        tokens = (memory.sampler - parameters * width) / shape.cache_bytes(width)
+    if config.rollout.backend is GeneratorBackend.vllm:
+        cache_bytes = _divide_vllm_share(config, shape, memory, prompt).cache_bytes
+        tokens = cache_bytes / forecast_vllm_model_bytes(config, shape).token
     return max(0.0, tokens / (prompt + config.rollout.max_response_length))
+
+
+def _divide_vllm_share(config: TrialConfig, shape: DecoderShape, memory: MemoryEstimate, prompt: float) -> VllmLayout:
+    load = SamplingLoad.of_trial(config, math.ceil(prompt))
+    return divide_vllm_memory(forecast_vllm_model_bytes(config, shape), load, memory.sampler)

@@ -208,6 +208,7 @@ def estimate_trial_resources(
     heldout: int | None = None,
     gpus: int | None = None,
     mean_prompt: float = 0.0,
+    later_limit: int = 0,
 ) -> TrialEstimate:
     """Estimates a trial's needs.
 
@@ -216,12 +217,13 @@ def estimate_trial_resources(
     - heldout: number of the task's held-out problems
     - gpus: number of GPUs in the machine, if it is known
     - mean_prompt: as in `build_forecast_scenarios`
+    - later_limit: as in `ModelSizes`
 
     Raises `ConfigError` like `read_decoder_shape`.
     """
     unfitted, config = config, fit_to_planned_gpu(config)
     shape = read_decoder_shape(config.model)
-    sizes = ModelSizes(shape, longest_prompt)
+    sizes = ModelSizes(shape, longest_prompt, later_limit)
     fast, expected, slow = build_forecast_scenarios(config, lengths, mean_prompt)
     lengths = expected.lengths
     name = config.resources.accelerator

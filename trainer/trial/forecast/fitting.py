@@ -114,7 +114,7 @@ def _list_memory_options(config: TrialConfig, gpus: int | None) -> list[MemoryOp
         _halving_steps(config, "engine.logit_chunk_tokens"),
     ]
     if rollout.backend is GeneratorBackend.vllm:
-        share = int(rollout.gpu_memory_utilization * 20)
+        share = int((rollout.gpu_memory_utilization or 0) * 20)  # without one, vLLM takes only what is left
         options.insert(0, [{"rollout.sleep": True}])
         options.append([{"rollout.gpu_memory_utilization": step / 20} for step in range(share, 0, -1)])
     else:

@@ -26,7 +26,9 @@ from minrl.trainer.models.attention_choice import AttentionKind, choose_attentio
 from minrl.trainer.models.decoder_shape import DecoderShape, Precision, StoredBytes, estimate_stored_bytes
 from minrl.trainer.models.prompt_lengths import peak_tokens_in_flight
 from minrl.trainer.models.prompt_sharing import count_stored_tokens
+from minrl.trainer.sampling.vllm_sizes import ModelBytes, SamplingLoad
 from minrl.trainer.trial.forecast.shapes import read_decoder_shape
+from minrl.trainer.trial.forecast.vllm_share import TrainerBytes, choose_vllm_share, estimate_vllm_needs
 
 GIB = 2**30
 RESERVED_GIB = 2.0  # of a GPU, for the driver and for fragmented memory
@@ -79,17 +81,22 @@ class MemoryEstimate:
     backward: float = 0.0
 
     @property
+    def resident(self) -> float:
+        """The permanent memory."""
+        resident = self.process + self.weights + self.optimizer + self.reference + self.others + self.copy
+        resident += self.gradients if self.kept else 0
+        resident += self.checkpoint + self.average if self.process else 0  # on a GPU, they are not in the GPU's memory
+        return resident
+
+    @property
     def peak(self) -> float:
         """The permanent memory, plus the largest need of updates, scoring and sampling.
 
         If updates cannot use the sampler's memory (`lent`), that is added to their need.
         """
-        resident = self.process + self.weights + self.optimizer + self.reference + self.others + self.copy
-        resident += self.gradients if self.kept else 0
-        resident += self.checkpoint + self.average if self.process else 0  # on a GPU, they are not in the GPU's memory
         updating = self.activations + max(self.logits, self.backward) + (0 if self.kept else self.gradients)
         working = self.casts + max(self.scoring, updating)
-        return resident + (max(working, self.sampler) if self.lent else working + self.sampler)
+        return self.resident + (max(working, self.sampler) if self.lent else working + self.sampler)
 
     @property
     def needed(self) -> float:
@@ -193,12 +200,38 @@ def _count_trained_models(config: TrialConfig) -> int:
 
 
 def estimate_memory(
-    config: TrialConfig, shape: DecoderShape, parameters: int, device: Accelerator | None, prompt_tokens: int
+    config: TrialConfig,
+    shape: DecoderShape,
+    parameters: int,
+    device: Accelerator | None,
+    prompt_tokens: int,
+    later_limit: int = 0,
 ) -> MemoryEstimate:
     """The memory for a model of this `shape` with so many parameters. vLLM takes a share of `device` if that is known.
 
-    `prompt_tokens` is the length of the longest prompt.
+    prompt_tokens: the length of the longest prompt. later_limit: as in `SamplingLoad.of_trial`.
     """
+    memory = _estimate_with_own_cache(config, shape, parameters, prompt_tokens)
+    if config.rollout.backend is not GeneratorBackend.vllm or device is None:
+        return memory
+    trainer, gpu_bytes = replace(memory, copy=0.0, sampler=0.0), device.memory_gib * GIB
+    load = SamplingLoad.of_trial(config, prompt_tokens, later_limit)
+    needs = estimate_vllm_needs(config, forecast_vllm_model_bytes(config, shape), load, gpu_bytes)
+    share = choose_vllm_share(
+        config, needs, TrainerBytes(trainer.resident + RESERVED_GIB * GIB, trainer.needed), gpu_bytes
+    )
+    return replace(trainer, sampler=share.bytes, lent=share.sleeps)
+
+
+def forecast_vllm_model_bytes(config: TrialConfig, shape: DecoderShape) -> ModelBytes:
+    width = _forecast_precision(config).compute
+    return ModelBytes.from_sizes(shape.parameters, shape.hidden_size, shape.vocab_size, shape.cache_bytes(1), width)
+
+
+def _estimate_with_own_cache(
+    config: TrialConfig, shape: DecoderShape, parameters: int, prompt_tokens: int
+) -> MemoryEstimate:
+    """The memory with a sampler that holds at most `rollout.max_tokens_in_flight`."""
     engine = config.engine
     bf16 = computes_in_bfloat16(config)
     sharded = engine.backend is EngineBackend.deepspeed
@@ -243,7 +276,7 @@ def estimate_memory(
         weights=weights,
         optimizer=optimizer,
         reference=0.0 if lora_rank else parameters * width,  # with adapters, the reference is the policy without them
-        copy=_sampler_weight_bytes(config, parameters, device, bf16),
+        copy=parameters * compute if sampler_has_own_weights(config) else 0.0,
         gradients=gradients,
         activations=update.tokens * forecast_stored_bytes(config, shape).token,
         logits=update.predicted * logit_bytes + (0 if lora_rank else shape.head_parameters * width),
@@ -251,7 +284,7 @@ def estimate_memory(
         # In scoring, a layer's values are freed after the next layer.
         scoring=scored.tokens * shape.activation_bytes(precision)
         + max(scored.copies * copy_bytes, scored.predicted * logit_bytes),
-        sampler=_sampler_bytes(config, shape, parameters, device, bf16, prompt_tokens),
+        sampler=_sampler_bytes(config, shape, parameters, bf16, prompt_tokens),
         host=host,
         process=0.0 if config.resources.gpus else process_gib * GIB,
         checkpoint=STATE_BYTES * count_trained_parameters(config, shape, parameters) / engine.ranks,
@@ -291,27 +324,11 @@ def _largest_micro_batches(
     return update, scored
 
 
-def _sampler_weight_bytes(config: TrialConfig, parameters: int, device: Accelerator | None, bf16: bool) -> float:
-    if not sampler_has_own_weights(config) or (config.rollout.backend is GeneratorBackend.vllm and device is not None):
-        return 0.0
-    return parameters * (2 if bf16 else 4)
+def _sampler_bytes(config: TrialConfig, shape: DecoderShape, parameters: int, bf16: bool, prompt_tokens: int) -> float:
+    """The sampler's cache in bytes, in the type of its weights.
 
-
-def _sampler_bytes(
-    config: TrialConfig,
-    shape: DecoderShape,
-    parameters: int,
-    device: Accelerator | None,
-    bf16: bool,
-    prompt_tokens: int,
-) -> float:
-    """The sampler's memory in bytes.
-
-    vLLM takes a share of the GPU for its weights and cache. Other samplers only have a cache, in the type of their
-    weights. The built-in sampler computes in the engine's type, and has a copy of the weights in it while it samples.
+    The built-in sampler computes in the engine's type, and has a copy of the weights in it while it samples.
     """
-    if config.rollout.backend is GeneratorBackend.vllm and device is not None:
-        return device.memory_gib * GIB * config.rollout.gpu_memory_utilization
     tokens = peak_tokens_in_flight(config, prompt_tokens)
     if config.rollout.backend is GeneratorBackend.native:
         width = 2 if bf16 else 4

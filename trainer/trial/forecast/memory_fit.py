@@ -14,7 +14,7 @@ from minrl.config.accelerators import Accelerator
 from minrl.config.choices import GeneratorBackend
 from minrl.core.machine_check import format_bytes
 from minrl.trainer.models.decoder_shape import DecoderShape
-from minrl.trainer.sampling.vllm_limits import WORKSPACE_BYTES
+from minrl.trainer.sampling.vllm_sizes import MIN_FULL_RESPONSES
 from minrl.trainer.trial.forecast.compute_time import max_concurrent_responses
 from minrl.trainer.trial.forecast.fitting import Remedy, find_settings_that_fit, with_settings
 from minrl.trainer.trial.forecast.memory import (
@@ -30,15 +30,18 @@ from minrl.trainer.trial.forecast.scenarios import PROMPT_TOKENS
 from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 
 FORECAST_TOLERANCE = 1.25  # a trial whose forecast is up to this multiple of the memory may still fit
-MIN_CONCURRENT_RESPONSES = 8  # at a time: a setting that leaves vLLM with fewer is not suggested
 
 
 @dataclass(frozen=True, slots=True)
 class ModelSizes:
-    """The sizes of the model, and the length of the longest prompt if it is known."""
+    """The sizes of the model, and the length of the longest prompt if it is known.
+
+    later_limit: the most tokens of a response in the named evaluations that take over the trial's vLLM.
+    """
 
     shape: DecoderShape
     longest_prompt: int | None = None
+    later_limit: int = 0
 
     def max_prompt_tokens(self, config: TrialConfig) -> int:
         """The length of the longest prompt in tokens."""
@@ -47,7 +50,9 @@ class ModelSizes:
         return limit if self.longest_prompt is None else min(self.longest_prompt, limit)
 
     def estimate_memory(self, config: TrialConfig, device: Accelerator | None) -> MemoryEstimate:
-        return estimate_memory(config, self.shape, self.shape.parameters, device, self.max_prompt_tokens(config))
+        return estimate_memory(
+            config, self.shape, self.shape.parameters, device, self.max_prompt_tokens(config), self.later_limit
+        )
 
     def estimate_host_bytes(self, config: TrialConfig) -> float:
         return estimate_host_bytes(self.estimate_memory(config, None), self.shape.parameters, config.engine.ranks)
@@ -106,7 +111,7 @@ def find_gpu_misfit(config: TrialConfig, gpus: AvailableGpus, longest_prompt: in
     weights = sizes.shape.parameters * (2 if computes_in_bfloat16(config) else 4)
     lacks_room_for_weights = config.rollout.backend is GeneratorBackend.vllm and weights > memory.sampler
     problem = _compare_with_gpu(memory, gpus)
-    if compute_gpu_share(memory, gpus.memory_gib) <= 1:
+    if compute_gpu_share(memory, gpus.memory_gib) <= 1 and config.rollout.gpu_memory_utilization is not None:
         problem = (
             f"rollout.gpu_memory_utilization={config.rollout.gpu_memory_utilization:g} ({memory.sampler / GIB:.0f} "
             f"GiB of {gpus.name}) has no room for vLLM's copy of the weights and one response"
@@ -167,16 +172,16 @@ def _count_vllm_responses(config: TrialConfig, sizes: ModelSizes, memory: Memory
     """The responses that vLLM's share holds next to its weights. Infinite for other samplers, which have no share."""
     if config.rollout.backend is not GeneratorBackend.vllm:
         return math.inf
-    return max_concurrent_responses(config, sizes.shape, sizes.shape.parameters, memory)
+    return max_concurrent_responses(config, sizes.shape, memory)
 
 
 def _find_gpu_remedies(config: TrialConfig, sizes: ModelSizes, gpus: AvailableGpus, share: float) -> list[Remedy]:
     """Settings with which the trial needs at most this `share` of a GPU. vLLM's part is raised if it is too small."""
 
     def has_room_for_vllm(changed: TrialConfig) -> bool:
-        memory = sizes.estimate_memory(changed, gpus.device)
-        without_workspace = replace(memory, sampler=memory.sampler - WORKSPACE_BYTES)
-        return _count_vllm_responses(changed, sizes, without_workspace) >= MIN_CONCURRENT_RESPONSES
+        if changed.rollout.gpu_memory_utilization is None:  # it then takes at least that much
+            return True
+        return _count_vllm_responses(changed, sizes, sizes.estimate_memory(changed, gpus.device)) >= MIN_FULL_RESPONSES
 
     def is_usable(changed: TrialConfig) -> bool:
         return sizes.estimate_memory(changed, gpus.device).host <= gpus.host_bytes and has_room_for_vllm(changed)

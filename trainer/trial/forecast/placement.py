@@ -6,13 +6,14 @@ share of the memory that it needs (`Estimate.gpu_share`), so that all of them fi
 
 from minrl.config import TrialConfig
 from minrl.config.accelerators import MachineSpec
+from minrl.config.schema import shares_gpu
 
 ROUNDING_TOLERANCE = 1e-6  # 1 / 0.1 is a little less than 10 in floating point
 
 
 def reserved_gpu_share(config: TrialConfig) -> float:
     """The share of a GPU that `resources.gpus` reserves for each rank; 1 if a rank uses whole GPUs."""
-    return config.resources.gpus if 0 < config.resources.gpus < 1 else 1.0
+    return config.resources.gpus if shares_gpu(config) else 1.0
 
 
 def max_trials_per_gpu(share: float) -> int:
@@ -22,7 +23,7 @@ def max_trials_per_gpu(share: float) -> int:
 
 def gpu_reservation_per_rank(config: TrialConfig, needed: float | None) -> float:
     """The GPUs to reserve for each rank: `resources.gpus`, or more if trials that share a GPU need more memory."""
-    if not 0 < config.resources.gpus < 1 or needed is None:
+    if not shares_gpu(config) or needed is None:
         return config.resources.gpus
     return min(1.0, max(config.resources.gpus, needed))
 

@@ -12,15 +12,17 @@ from minrl.config.accelerators import ACCELERATORS, Accelerator
 from minrl.config.schema import FITTED_KEYS
 from minrl.core.values import format_scalar
 from minrl.trainer.models.decoder_shape import DecoderShape, count_recomputed_layers
+from minrl.trainer.sampling.vllm_sizes import SamplingLoad
 from minrl.trainer.trial.forecast.fitting import Settings, get_setting, with_settings
 from minrl.trainer.trial.forecast.memory import (
     GIB,
     computes_in_bfloat16,
     estimate_memory,
+    forecast_vllm_model_bytes,
 )
 from minrl.trainer.trial.forecast.shapes import has_exact_shape, list_unknown_sizes, read_decoder_shape
+from minrl.trainer.trial.forecast.vllm_share import MAX_MEMORY_SHARE, estimate_vllm_needs
 
-MAX_MEMORY_SHARE = 0.8  # the rest is a margin, because the forecast has not been compared with a GPU
 MICRO_BATCH_SIZES = (8192, 4096, 3072, 2048)
 
 
@@ -84,7 +86,11 @@ def _recomputed_parameters(config: TrialConfig, shape: DecoderShape) -> float:
 
 def _fits_with_margin(config: TrialConfig, shape: DecoderShape, memory_gib: float) -> bool:
     device = Accelerator(memory_gib, tflops=0, bandwidth=0)  # the GPU may be of a type that is not listed
-    memory = estimate_memory(config, shape, shape.parameters, device, config.rollout.max_prompt_length)
+    prompt_tokens = config.rollout.max_prompt_length
+    memory = estimate_memory(config, shape, shape.parameters, device, prompt_tokens)
     if memory.lent:  # these settings do not change the peak of sampling
         memory = replace(memory, sampler=0.0)
+    else:  # vLLM takes what is left, but sampling a whole step at once gains more than storing activations
+        model, load = forecast_vllm_model_bytes(config, shape), SamplingLoad.of_trial(config, prompt_tokens)
+        memory = replace(memory, sampler=estimate_vllm_needs(config, model, load, memory_gib * GIB).usual)
     return memory.needed / GIB <= MAX_MEMORY_SHARE * memory_gib

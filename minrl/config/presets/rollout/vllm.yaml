@@ -1,2 +1,2 @@
-# vLLM in the trial's process, on a GPU. `rollout.sleep=true` frees its GPU memory during training.
+# vLLM in the trial's process, on a GPU.
 backend: vllm

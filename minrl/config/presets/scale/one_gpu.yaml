@@ -18,8 +18,6 @@ rollout:
   resample_ahead: true
   max_prompt_length: 1024
   max_response_length: 1024
-  gpu_memory_utilization: 0.5
-  sleep: true
 engine: {threads: 4, fit_to_gpu: true, micro_batch_tokens: 16384, logit_chunk_tokens: 1024, gradient_checkpointing: true}
 optim: {lr: 1.0e-6, warmup_updates: 0}
 trainer: {steps: 100, updates_per_step: 2, checkpoint_every: 20, keep_state: false}

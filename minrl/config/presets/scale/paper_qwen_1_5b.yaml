@@ -21,8 +21,6 @@ rollout:
   resample_ahead: true
   max_prompt_length: 1024
   max_response_length: 3072
-  gpu_memory_utilization: 0.6
-  sleep: true
 engine:
   ranks: 4
   zero_stage: 2

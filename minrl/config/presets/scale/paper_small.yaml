@@ -19,8 +19,6 @@ rollout:
   resample_ahead: true
   max_prompt_length: 1024
   max_response_length: 2048
-  gpu_memory_utilization: 0.5
-  sleep: true
 engine: {threads: 4, fit_to_gpu: true, micro_batch_tokens: 16384, logit_chunk_tokens: 1024, gradient_checkpointing: true}
 optim: {lr: 3.0e-5, warmup_updates: 0}
 trainer: {steps: 120, updates_per_step: 4, checkpoint_every: 10, keep_state: false, record_groups: 2}

@@ -2,7 +2,7 @@
 # One-digit sums, SmolLM2-135M-Instruct, two CPU cores (15 minutes for two trials) or one GPU.
 #
 # With engine.dtype=bfloat16, a step takes 20% less time on a processor with instructions for it, and more on
-# others. For a GPU, add `resources: {gpus: 1, accelerator: l4-24gb}` to the sweep file.
+# others. For a GPU, add `resources: {gpus: 1}` to the sweep file.
 defaults:
   - override /task: single_digit_sums
   - override /model: smollm2_135m

@@ -225,7 +225,7 @@ def test_the_paper_s_scales_have_the_paper_s_numbers() -> None:
     ("overrides", "says"),
     [
         (
-            ["resources.accelerator=l4-24gb"],
+            ["resources.accelerator=l4-24gb", "rollout.gpu_memory_utilization=0.6"],
             r"may not fit: a trial needs [\d.]+ GiB, and one l4-24gb has 22\.5 GiB\. It fits with ",
         ),
         (["rollout.sleep=false", "engine.zero_stage=0", "engine.dtype=float32"], r"fits with rollout\.sleep=true"),

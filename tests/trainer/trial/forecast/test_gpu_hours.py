@@ -9,6 +9,7 @@ import pytest
 from benchmarks.gpu_hours import GPUS, README_FILE, compare_with_trl, format_table
 from minrl.config import ModelConfig
 from minrl.config.compose import compose
+from minrl.trainer.sampling import vllm_sizes
 from minrl.trainer.trial.forecast import compute_time
 from minrl.trainer.trial.forecast.estimate import estimate_trial_resources
 from minrl.trainer.trial.forecast.scenarios import MeanTokenLengths
@@ -60,7 +61,7 @@ def test_only_groups_with_a_gradient_count(settings: list[str], share: float) ->
 def test_sampling_follows_the_limit_of_running_responses(monkeypatch: pytest.MonkeyPatch) -> None:
     config = compose([*README_FILE, "resources.accelerator=rtx4090-24gb"])
     at_once = estimate_trial_resources(config).seconds
-    monkeypatch.setattr(compute_time, "choose_max_running_responses", lambda *_: 128)
+    monkeypatch.setattr(vllm_sizes, "MAX_RUNNING", 128)
     assert estimate_trial_resources(config).seconds.sample > 1.2 * at_once.sample
 
 

@@ -16,10 +16,16 @@ from minrl.trainer.trial.forecast.scenarios import MeanTokenLengths, build_forec
 
 PAGE = Path(__file__).parents[4] / "benchmarks" / "studies" / "work.md"
 MODELS = Path(__file__).with_name("published_models")
-# They score and recompute everything, and share no prompts.
-AS_OTHER_TRAINERS = ["rollout.score_problems=null", "engine.fit_to_gpu=false", "engine.attention=flash"]
+# They let vLLM sleep, score and recompute everything, and share no prompts.
+AS_OTHER_TRAINERS = [
+    "rollout.sleep=true",
+    "rollout.score_problems=null",
+    "engine.fit_to_gpu=false",
+    "engine.attention=flash",
+]
 SHARDED = [
     "scale=paper_qwen_7b",
+    "rollout.gpu_memory_utilization=0.5",
     *AS_OTHER_TRAINERS,
     "task.params.train=data/other",
     "rollout.prompts_per_step=1024",
@@ -73,6 +79,7 @@ RUNS = {
     "Qwen2.5-Math-1.5B, verl": Run(
         [
             "scale=paper_qwen_1_5b",
+            "rollout.gpu_memory_utilization=0.6",
             *AS_OTHER_TRAINERS,
             "engine.ranks=8",
             "resources.accelerator=rtxa6000-48gb",
