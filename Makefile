@@ -66,7 +66,7 @@ help: ## List the targets
 install: $(STAMP) ## Create VENV with what a user needs on a CPU
 
 # An environment of its own, because vLLM needs other versions than constraints.txt.
-install-gpu flash-attn test-gpu: BIN := $(GPU_VENV)/bin
+install-gpu flash-attn test-gpu gpu-report: BIN := $(GPU_VENV)/bin
 install-gpu: ## Create GPU_VENV with vLLM for CUDA, datasets and notebooks, from constraints-gpu.txt
 	$(call CREATE_ENVIRONMENT,$(GPU_VENV),$(if $(filter no,$(CHECK_MACHINE)),,--gpu))
 	$(ADD) --constraint constraints-gpu.txt --editable ".[gpu,data,notebooks]"
@@ -79,7 +79,7 @@ flash-attn: ## Add flash-attn to GPU_VENV if it builds and passes a test on the 
 
 # `===` rules out the builds of torch for CPUs, which some indexes offer under the same version.
 gpu-lock: $(STAMP) ## Rewrite constraints-gpu.txt with the newest versions that pyproject.toml allows
-	$(BIN)/uv pip compile pyproject.toml $(addprefix --extra=,$(LOCKED_EXTRAS)) --group gpu-tests --upgrade --quiet --no-annotate \
+	$(BIN)/uv pip compile pyproject.toml $(addprefix --extra=,$(LOCKED_EXTRAS)) --group gpu-tests --group gpu-report --upgrade --quiet --no-annotate \
 		--python $(BIN)/python --python-platform x86_64-manylinux_2_35 --custom-compile-command "make gpu-lock" --output-file constraints-gpu.txt
 	sed -i 's/^torch==/torch===/' constraints-gpu.txt
 
@@ -210,9 +210,9 @@ notebooks: $(DEVELOP) ## Rewrite the references, the result tables and the noteb
 	$(BIN)/python -m tools.documented
 	$(BIN)/python -m tools.refresh_notebooks
 
-# Without VENV, the machine's Python 3.14: the script needs little, and a GPU machine may have nothing to install from.
-gpu-report: ## What the trainer does on a GPU: docs/studies/gpu_benchmarks.md (10 minutes)
-	$(or $(wildcard $(BIN)/python),$(PYTHON)) -m benchmarks.gpu.report $(if $(WHEELS),--wheels $(WHEELS))
+gpu-report: install-gpu ## Trials on a GPU, compared with TRL and vLLM alone: docs/studies/gpu_benchmarks.md (half an hour)
+	$(ADD) --constraint constraints-gpu.txt --group gpu-report
+	$(BIN)/python -m benchmarks.gpu.report
 
 environments: $(STAMP) ## Add reasoning-gym to VENV (compiles one small package in C)
 	$(ADD) --constraint constraints.txt --editable ".[environments]"

@@ -1,113 +1,105 @@
-"""`make gpu-report`: runs all parts within ten minutes, and writes docs/studies/gpu_benchmarks.md.
+"""`make gpu-report`: measures each side of each case, one after the other, and writes docs/studies/gpu_benchmarks.md.
 
-    python -m benchmarks.gpu.report [--wheels FOLDER] [--minutes 8] [--folder FOLDER] [--docs FOLDER]
-                                    [--device cpu --tiny]
-
-Needs no network. Each part stores its results in FOLDER/<part>.json as soon as they are known, and the page is written
-after each part. If you stop the script, you keep all results so far. Missing packages can be provided as wheels
-(hydra-core, omegaconf, antlr4-python3-runtime, mlflow-skinny, trl, accelerate, datasets, ...). Those in --wheels are
-unpacked into a temporary folder for this run.
+It needs the GPU to itself. Results are stored as soon as they are known, so a side that fails loses no other. A side
+for which vLLM had to compile runs again, so that the page has the start with and without compilation.
 """
 
 import argparse
-import json
 import os
 import sys
 import tempfile
-import time
-import zipfile
-from dataclasses import asdict, dataclass
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
-from benchmarks.gpu.page import write_gpu_page
+from benchmarks.gpu.cases import CASES, write_inputs
+from benchmarks.gpu.measurement import read_measurement
+from benchmarks.gpu.page import FOLDER, PAGE, SIDES, get_result_file, write_gpu_page
 from benchmarks.machine import detect_machine
-from benchmarks.parts import PartOutcome, PartState, run_benchmark_part
-from benchmarks.peer.turns import ROOT
+from benchmarks.parts import PartState, run_benchmark_part
+from minrl.core.gpus import read_visible_gpus
 
-CPU_TIME_FACTOR = 10  # factor for CPUs, where imports and Ray take longer than the measurement
-MIN_PART_S = 15.0  # a part is not started with less time
-
-
-@dataclass(frozen=True)
-class GpuBenchmarkPart:
-    """A module of this package, and its time limit in seconds."""
-
-    module: str
-    seconds: float
-
-
-PARTS = {
-    "tests": GpuBenchmarkPart("marked", 90),
-    "smollm2": GpuBenchmarkPart("smollm2", 60),
-    "trl": GpuBenchmarkPart("beside_trl", 100),
-    "sweep": GpuBenchmarkPart("sharing", 90),
-    "long": GpuBenchmarkPart("long", 80),
-    "determinism": GpuBenchmarkPart("repeats", 40),
-    "engines": GpuBenchmarkPart("engines", 180),
-}
+SIDE_LIMIT_S = 1800.0
+MEMORY_INTERVAL_S = 0.05
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(PARTS))
-    parser.add_argument("--device", choices=["cuda", "cpu"], default="cuda")
-    parser.add_argument("--tiny", action="store_true", help="shapes that show that the parts run, and nothing else")
-    parser.add_argument("--minutes", type=float, default=10.0, help="of all parts together")
-    parser.add_argument("--wheels", type=Path, help="packages to carry along")
-    parser.add_argument("--folder", type=Path, default=ROOT / "benchmarks" / "measured" / "gpu")
-    parser.add_argument("--docs", type=Path, default=ROOT / "docs")
+    parser.add_argument("--cases", nargs="+", choices=CASES, default=list(CASES))
+    parser.add_argument("--sides", nargs="+", choices=SIDES, default=list(SIDES))
+    parser.add_argument("--inputs", type=Path, help="keeps the models here, so that TRL and vLLM compile only once")
+    parser.add_argument("--folder", type=Path, default=FOLDER, help="for the results")
+    parser.add_argument("--page", type=Path, default=PAGE)
     args = parser.parse_args()
-    if unknown := set(args.parts) - PARTS.keys():
-        parser.error(f"no such part: {', '.join(sorted(unknown))}")
-    gpu_name = describe_gpu() if args.device == "cuda" else None
-    if args.device == "cuda" and gpu_name is None:
-        parser.error("no CUDA device here: --device cpu --tiny shows on a processor that the parts run")
-    args.folder.mkdir(parents=True, exist_ok=True)
-    args.docs.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory() as packages_dir:
-        unpack_wheels(args.wheels, Path(packages_dir))
-        detect_machine(gpu_name).write(args.folder / "machine.json")
-        run_parts(args, packages_dir)
+    gpu = next(iter(read_visible_gpus().values()), None)
+    if gpu is None or gpu.total_mib is None:
+        parser.error("nvidia-smi lists no GPU here")
+    detect_machine(f"{gpu.name}, {gpu.total_mib / 1024:.0f} GiB").write(args.folder / "machine.json")
+    failed = []
+    with tempfile.TemporaryDirectory() as scratch:
+        for case in args.cases:
+            inputs = (args.inputs or Path(scratch)).absolute() / case
+            if not (inputs / "test.jsonl").is_file():
+                with ProcessPoolExecutor(1) as process:  # which then leaves the GPU
+                    process.submit(write_inputs, CASES[case], inputs).result()
+            for side in args.sides:
+                if not measure_side(case, side, inputs, args.folder.absolute(), gpu.uuid):
+                    failed.append(f"{side} in {case}")
+                write_gpu_page(args.folder, args.page)
+    if failed:
+        sys.exit(f"error: no result for {', '.join(failed)}: see the output above")
 
 
-def run_parts(args: argparse.Namespace, packages_dir: str) -> None:
-    deadline = time.monotonic() + 60 * args.minutes
-    outcomes = {}
-    path = os.pathsep.join(filter(None, [str(ROOT), packages_dir, os.environ.get("PYTHONPATH", "")]))
-    for name in args.parts or PARTS:
-        results_file = args.folder / f"{name}.json"
-        remaining_s = deadline - time.monotonic()
-        results_file.unlink(missing_ok=True)
-        limit = min(PARTS[name].seconds * (1 if args.device == "cuda" else CPU_TIME_FACTOR), remaining_s)
-        command = [sys.executable, "-m", f"benchmarks.gpu.{PARTS[name].module}", "--device", args.device]
-        command += ["--json", str(results_file), "--seconds", f"{limit:.0f}"]
-        if args.tiny:
-            command.append("--tiny")
-        outcome = PartOutcome(name, PartState.left_out, 0.0, "no time was left")
-        if limit >= MIN_PART_S:
-            outcome = run_benchmark_part(name, command, limit, {"PYTHONPATH": path})
-        outcomes[name] = asdict(outcome)
-        (args.folder / "outcomes.json").write_text(json.dumps(outcomes, indent=1) + "\n")
-        write_gpu_page(args.folder, args.docs / "studies" / "gpu_benchmarks.md", on_card=args.device == "cuda")
+def measure_side(case: str, side: str, inputs: Path, folder: Path, gpu_id: str) -> bool:
+    """Whether it has a result."""
+    result, first_result = (get_result_file(folder, case, side, is_first) for is_first in (False, True))
+    first_result.unlink(missing_ok=True)
+    for is_repeat in (False, True):
+        result.unlink(missing_ok=True)
+        module, *variant = SIDES[side].command
+        command = [sys.executable, "-m", f"benchmarks.gpu.{module}", case, str(inputs), str(result), *variant]
+        compiled = list_compiled_models()
+        with watch_gpu_memory(gpu_id) as readings:
+            outcome = run_benchmark_part(f"{case}, {side}", command, SIDE_LIMIT_S)
+        if outcome.state is not PartState.ended or (measurement := read_measurement(result)) is None:
+            result.unlink(missing_ok=True)
+            return False
+        measurement.peak_gib, measurement.has_compiled = max(readings) / 2**30, list_compiled_models() != compiled
+        measurement.write(result)
+        if is_repeat or not measurement.has_compiled:
+            break
+        result.rename(first_result)
+    return True
 
 
-def describe_gpu() -> str | None:
-    """The name and memory of the first CUDA device; None if there is none."""
-    import torch
-
-    if not torch.cuda.is_available():
-        return None
-    memory = torch.cuda.get_device_properties(0).total_memory / 2**30
-    return f"{torch.cuda.get_device_name(0)}, {memory:.0f} GiB"
+def list_compiled_models() -> set[Path]:
+    default = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "vllm")
+    cache = Path(os.environ.get("VLLM_CACHE_ROOT") or default, "torch_compile_cache")
+    return {*cache.glob("*"), *cache.glob("torch_aot_compile/*")}
 
 
-def unpack_wheels(wheels: Path | None, folder: Path) -> None:
-    """Unpacks wheels, which are archives of files for site-packages. This also works without pip."""
-    if wheels is None:
-        return
-    for wheel in sorted(wheels.glob("*.whl")):
-        with zipfile.ZipFile(wheel) as zip_file:
-            zip_file.extractall(folder)
+@contextmanager
+def watch_gpu_memory(gpu_id: str) -> Iterator[list[int]]:
+    """The bytes that all processes use of the GPU, as the driver reports them during the block."""
+    import pynvml
+
+    pynvml.nvmlInit()
+    handle, has_ended = pynvml.nvmlDeviceGetHandleByUUID(gpu_id), threading.Event()
+    before, readings = pynvml.nvmlDeviceGetMemoryInfo(handle).used, [0]
+
+    def read_memory() -> None:
+        while not has_ended.wait(MEMORY_INTERVAL_S):
+            readings.append(pynvml.nvmlDeviceGetMemoryInfo(handle).used - before)
+
+    thread = threading.Thread(target=read_memory)
+    thread.start()
+    try:
+        yield readings
+    finally:
+        has_ended.set()
+        thread.join()
 
 
 if __name__ == "__main__":

@@ -1,6 +1,5 @@
 """Pages say what the files hold, and the pages of the repository are what their files make."""
 
-import json
 import shutil
 from pathlib import Path
 
@@ -8,8 +7,9 @@ import pytest
 
 from benchmarks import page as cpu_page
 from benchmarks.bench import MEASURED_DIR, PAGE, PARTS
-from benchmarks.gpu.page import TITLES, format_gpu_page
-from benchmarks.gpu.report import PARTS as GPU_PARTS
+from benchmarks.gpu.page import FOLDER as GPU_FOLDER
+from benchmarks.gpu.page import PAGE as GPU_PAGE
+from benchmarks.gpu.page import format_gpu_page
 from benchmarks.machine import BenchmarkMachine
 from benchmarks.page import (
     BEGIN,
@@ -80,30 +80,11 @@ def test_what_stands_outside_of_the_marks_is_kept(folder: Path) -> None:
 
 def test_every_part_has_a_place_on_its_page() -> None:
     assert set(cpu_page.TITLES) == set(PARTS)
-    assert list(TITLES) == list(GPU_PARTS)
 
 
 def test_the_pages_of_the_repository_are_what_their_files_make(tmp_path: Path) -> None:
     page = Path(shutil.copy(PAGE, tmp_path))
     write_page(MEASURED_DIR, page)
     assert page.read_text() == PAGE.read_text()
-    on_gpu = ROOT / "docs" / "studies" / "gpu_benchmarks.md"
-    expected = (
-        format_gpu_page(MEASURED_DIR / "gpu", on_card=True)
-        if (MEASURED_DIR / "gpu" / "outcomes.json").is_file()
-        else None
-    )
-    assert (on_gpu.read_text() if on_gpu.is_file() else None) == expected  # no page without a measurement
-
-
-def test_the_gpu_page_has_what_was_measured(tmp_path: Path) -> None:
-    machine = {"hardware": "a card", "python": "3", "versions": {"torch": "2"}, "commit": "abc", "day": "today"}
-    (tmp_path / "machine.json").write_text(json.dumps(machine))
-    lost = {"state": "stopped at its limit", "said": "busy", "seconds": 9.0}
-    (tmp_path / "outcomes.json").write_text(json.dumps({"smollm2": ENDED, "trl": lost}))
-    (tmp_path / "smollm2.json").write_text(json.dumps([["update", 0.12345, "s"], ["tokens", 16384, ""]]))
-    page = format_gpu_page(tmp_path, on_card=True)
-    assert "| update | 0.123 | s |\n| tokens | 16,384 |  |" in page
-    assert "busy" in page
-    assert "Not tested" not in page
-    assert "Not tested" in format_gpu_page(tmp_path, on_card=False)
+    on_gpu = format_gpu_page(GPU_FOLDER) if GPU_FOLDER.is_dir() else None
+    assert (GPU_PAGE.read_text() if GPU_PAGE.is_file() else None) == on_gpu  # no page without a measurement
