@@ -36,7 +36,7 @@ def rehearse_scale(folder: Path, scale: str, *settings: str) -> tuple[dict[str, 
 
 
 def check_lora_with_sleeping_vllm(folder: Path) -> None:
-    report, log = rehearse_scale(folder, "paper_24gb")
+    report, log = rehearse_scale(folder, "paper_24gb", "rollout.sleep=true")
     _check_passed(report, log)
     assert report["trials"][0]["measured"]["adapter_logprob_effect"] > 0
     assert "KV cache" in log
@@ -44,7 +44,8 @@ def check_lora_with_sleeping_vllm(folder: Path) -> None:
 
 def check_zero2_in_bfloat16(folder: Path, ranks: int) -> None:
     """One of the two layers is recomputed."""
-    _check_passed(*rehearse_scale(folder, "paper_qwen_1_5b", f"engine.ranks={ranks}", "engine.stored_layers=1"))
+    settings = [f"engine.ranks={ranks}", "engine.stored_layers=1", "rollout.sleep=true"]
+    _check_passed(*rehearse_scale(folder, "paper_qwen_1_5b", *settings))
 
 
 def _check_passed(report: dict[str, Any], log: str) -> None:

@@ -37,7 +37,7 @@ def test_zero2_in_bfloat16_passes_its_rehearsal(tmp_path: Path, monkeypatch: pyt
 def test_a_rehearsal_that_mixes_devices_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The built-in sampler starts faster than vLLM."""
     simulate_in_rehearsals(tmp_path, monkeypatch, fault=ADVANTAGES_ON_CPU)
-    report, log = rehearse_scale(tmp_path, "paper_24gb", "rollout=native", "rollout.sleep=false")
+    report, log = rehearse_scale(tmp_path, "paper_24gb", "rollout=native")
     assert report["failures"]
     assert read_events("mixed") == ["mul"], log
     assert "in compute_token_losses" in log
