@@ -54,7 +54,8 @@ NEVER_RELOADED = (
 MARKS = "not (long or vllm or deepspeed or postgres or chaos or gpu or fetch or machines or upstream)"
 ALGORITHM, ENGINES = "tests/trainer/algorithm/test_", "tests/trainer/engines/test_"
 MEASURES, STATISTICS, CLAIMS = (f"tests/analysis/{name}/test_" for name in ("measures", "statistics", "claims"))
-RAY_TUNE = "tests/sweeps/ray_tune/test_"
+RAY_TUNE, CHANGING = (f"tests/sweeps/{name}/test_" for name in ("ray_tune", "changing"))
+RECORDS = "tests/records/test_"
 TESTS = {  # module: files of its tests, the nearest first
     "trainer/loop.py": ["tests/trainer/test_loop.py"],
     "trainer/step/rollout_metrics.py": ["tests/trainer/step/test_rollout_metrics.py"],
@@ -78,6 +79,14 @@ TESTS = {  # module: files of its tests, the nearest first
     ],
     "sweeps/ray_tune/scheduling.py": [f"{RAY_TUNE}scheduling.py"],
     "sweeps/ray_tune/tuner.py": [f"{RAY_TUNE}tune_requests.py"],
+    "sweeps/planning/ledger.py": ["tests/sweeps/planning/test_ledger.py"],
+    "sweeps/planning/sameness.py": [
+        f"{CHANGING}{name}.py" for name in ("submissions", "settings_in_effect", "final_settings", "retraining")
+    ],
+    "minrl/records/checksums.py": [f"{RECORDS}checksums.py"],
+    "minrl/records/earlier_ends.py": [f"{RECORDS}earlier_ends.py"],
+    "minrl/records/reevaluation.py": [f"{RECORDS}reevaluation.py", "tests/trainer/evaluation/test_final.py"],
+    "minrl/records/repair.py": [f"{RECORDS}repair.py"],
     "trainer/trial/gpus.py": ["tests/trainer/trial/test_gpus.py"],
     "analysis/figures/paper_figures.py": ["tests/analysis/figures/test_paper_figures.py"],
     "analysis/measures/endpoints.py": [f"{MEASURES}endpoints.py", f"{MEASURES}saturation.py"],
@@ -253,7 +262,7 @@ def run_tests_in_fork(module: str, mutant: Mutant | None, seconds: float, folder
             tree = ast.parse(Path(module).read_text())
             if mutant is not None:
                 next(candidate for candidate in iter_mutants(tree, module) if candidate.number == mutant.number)
-            name = "minrl." + module.removesuffix(".py").replace("/", ".")
+            name = "minrl." + module.removeprefix("minrl/").removesuffix(".py").replace("/", ".")
             code = compile(tree, module, "exec")
             get_code = SourceFileLoader.get_code
             SourceFileLoader.get_code = lambda self, fullname: code if fullname == name else get_code(self, fullname)  # type: ignore
