@@ -1,7 +1,8 @@
-"""What stays light, and how long a file may be. pyproject.toml has the rules for imports."""
+"""What stays light, and that pages name files which exist. pyproject.toml has the rules for imports."""
 
 import ast
 import json
+import pkgutil
 import re
 import subprocess
 import sys
@@ -12,26 +13,9 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import CORE_PATHS, THOROUGH_RULES, is_listed_as_thorough
+from tools.sources import ROOT, list_package_files, list_python_files
 
-ROOT = Path(__file__).parent.parent
-PACKAGES = (
-    "minrl/core",
-    "minrl/config",
-    "minrl/records",
-    "trainer",
-    "analysis",
-    "sweeps",
-    "dashboards",
-    "minrl/extras",
-    "minrl/api",
-    "minrl/cli",
-)
 HEAVY = ("torch", "ray", "vllm", "transformers", "deepspeed", "mlflow", "pandas", "plotly", "numpy", "hydra")
-
-
-@cache
-def sources(*folders: str) -> list[Path]:
-    return sorted(path for folder in folders for path in (ROOT / folder).rglob("*.py"))
 
 
 def module_of(path: Path) -> str:
@@ -153,7 +137,7 @@ LIGHT = (
 def test_light_modules_import_without_torch_ray_and_mlflow() -> None:
     """Python cannot import a name that is None in `sys.modules`, and its traceback shows who has tried."""
     paths = [ROOT / path for path in LIGHT]
-    modules = ["benchmarks.machine", *map(module_of, [*paths, *sources("minrl/core")])]
+    modules = ["benchmarks.machine", *map(module_of, [*paths, *list_python_files("minrl/core")])]
     script = f"import sys; sys.modules.update(torch=None, ray=None, mlflow=None); import {', '.join(modules)}"
     result = subprocess.run([sys.executable, "-c", script], cwd=ROOT, capture_output=True, text=True)
     assert result.returncode == 0, result.stderr
@@ -161,7 +145,7 @@ def test_light_modules_import_without_torch_ray_and_mlflow() -> None:
 
 @pytest.mark.long
 def test_a_command_line_imports_nothing_heavy_before_its_command_runs() -> None:
-    commands = [module for path in sources(*PACKAGES) if "cli" in (module := module_of(path)).split(".")]
+    commands = [module for path in list_package_files() if "cli" in (module := module_of(path)).split(".")]
     assert len(commands) > 10
     assert heavy_ones("minrl.analysis", *commands) == {}
 
@@ -178,13 +162,14 @@ def test_the_driver_of_a_sweep_and_analysis_need_no_torch() -> None:
     assert heavy_ones(driver, allowed={"ray", "pandas", "numpy", "hydra"}) == {}
     study = "minrl.api.study minrl.cli.figures minrl.cli.claims minrl.analysis.publication.tables"
     assert heavy_ones(study, allowed={"pandas", "plotly", "numpy"}) == {}
-    everything = " ".join(map(module_of, sources("analysis")))
+    everything = " ".join(map(module_of, list_python_files("analysis")))
     assert heavy_ones(everything, allowed={"pandas", "plotly", "numpy", "mlflow", "hydra"}) == {}
 
 
 # --- names ------------------------------------------------------------------------------------------------------------
 
 
+UNTRACKED = ("build", "data", "dist", "runs")
 PAGES = (
     "ARCHITECTURE.md",
     "CONTRIBUTING.md",
@@ -196,8 +181,8 @@ PAGES = (
 @cache
 def project_files() -> list[Path]:
     """Python, YAML and TOML files, without a search in environments and runs."""
-    folders = (*PACKAGES, "minrl", "benchmarks", "docs", "examples", "skinny", "tests", "tools")
-    found = [*ROOT.iterdir(), *(path for folder in folders for path in (ROOT / folder).rglob("*.*"))]
+    folders = [folder for folder in ROOT.iterdir() if folder.name not in UNTRACKED and not folder.name.startswith(".")]
+    found = [*ROOT.iterdir(), *(path for folder in folders for path in folder.rglob("*.*"))]
     return [path for path in found if path.suffix in (".py", ".yaml", ".toml")]
 
 
@@ -207,33 +192,36 @@ def test_what_a_page_links_to_is_there(page: str) -> None:
     assert [name for name in linked if not ((ROOT / page).parent / name).exists()] == []
 
 
-@pytest.mark.parametrize("page", PAGES)
-def test_a_file_that_a_page_names_is_there_with_what_it_names_in_it(page: str) -> None:
+FILES_OF_A_USER = {
+    "parity.py",
+    "graded.py",
+    "several.py",
+    "judged.py",
+    "my_ablation.yaml",
+    "clip_from_python.yaml",
+}
+
+
+def test_a_file_that_a_page_names_is_there_with_what_it_names_in_it() -> None:
     """Like ``loop.py: learning_rate``, from any folder on; NAME and PACKAGE stand for the reader's own."""
-    files, missing = project_files(), []
-    for name, _, symbol in re.findall(r"`([\w./-]+\.(py|yaml|toml))(?:: (\w+))?`", (ROOT / page).read_text()):
-        found = [path for path in files if path.as_posix().endswith(f"/{name}")]
-        if not re.search("NAME|PACKAGE", name) and not any(symbol in path.read_text() for path in found):
-            missing.append(f"{name} {symbol}".strip())
-    of_a_user = {
-        "parity.py",
-        "graded.py",
-        "rewards.py",
-        "several.py",
-        "control.yaml",
-        "judged.py",
-        "my_ablation.yaml",
-        "study.yaml",
-        "clip_from_python.yaml",
-    }
-    of_a_trial = {"config.yaml", "report.html", "environment.json"}
-    assert [name for name in missing if name not in of_a_user | of_a_trial] == []
+    paths, missing = {path.as_posix(): path for path in project_files()}, {}
+    for page in PAGES:
+        for name, _, symbol in re.findall(r"`([\w./-]+\.(py|yaml|toml))(?:: (\w+))?`", (ROOT / page).read_text()):
+            found = [path for text, path in paths.items() if text.endswith(f"/{name}")]
+            if not re.search("NAME|PACKAGE", name) and not any(symbol in path.read_text() for path in found):
+                missing[f"{name} {symbol}".strip()] = page
+    assert missing.keys() == FILES_OF_A_USER, missing
+
+
+def test_the_checks_of_sources_see_every_package() -> None:
+    packages = {module_of(file).split(".")[1] for file in list_package_files() if file.parent != ROOT / "minrl"}
+    assert packages == {module.name for module in pkgutil.iter_modules([ROOT / "minrl"]) if module.ispkg}
 
 
 @pytest.mark.long
 def test_git_and_the_linters_see_every_source() -> None:
     """They pass over what .gitignore names: a pattern for a user's folder must not match a package of the same name."""
-    named = [str(path) for path in sources(*PACKAGES, "tests", "benchmarks", "tools")]
+    named = [str(path) for path in (*list_package_files(), *list_python_files("tests", "benchmarks", "tools"))]
     command = ["git", "-C", str(ROOT), "check-ignore", "--no-index", "--stdin"]
     done = subprocess.run(command, input="\n".join(named), capture_output=True, text=True)
     if done.returncode == 128:
@@ -243,12 +231,12 @@ def test_git_and_the_linters_see_every_source() -> None:
 
 def test_nothing_is_left_to_do_in_the_sources() -> None:
     mark = re.compile(r"\b(TODO|FIXME|XXX)\b")
-    assert [str(path) for path in sources(*PACKAGES) if mark.search(path.read_text())] == []
+    assert [str(path) for path in list_package_files() if mark.search(path.read_text())] == []
 
 
 def test_no_mark_of_a_file_is_inside_a_string() -> None:
     """conftest.py reads these marks from the text. With such a mark, no layer of tests would run the file."""
-    for path in sources("tests"):
+    for path in list_python_files("tests"):
         text = path.read_text()
         if re.search("^pytestmark = ", text, re.MULTILINE):
             assignments = [ast.unparse(node) for node in ast.parse(text).body if isinstance(node, ast.Assign)]
@@ -271,7 +259,7 @@ def test_the_tests_in_the_rules_of_ci_exist() -> None:
 
 def test_ci_runs_all_tests_of_the_scheduler() -> None:
     names = ("sweep", "interrupt", "starting", "shared_folder", "object_storage", "workers_with_a_command")
-    folders = sources("tests/sweeps/ray_tune", "tests/sweeps/running", "tests/sweeps/changing")
+    folders = list_python_files("tests/sweeps/ray_tune", "tests/sweeps/running", "tests/sweeps/changing")
     for file in (*folders, *(ROOT / f"tests/sweeps/test_{name}.py" for name in names)):
         assert "mark.thorough" not in file.read_text(), file
         assert not is_listed_as_thorough(str(file.relative_to(ROOT / "tests"))), file

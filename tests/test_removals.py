@@ -1,9 +1,9 @@
 """minrl deletes only temporary files and caches, and what the user asks for. Work goes to `move_aside`."""
 
 import re
-from pathlib import Path
 
-ROOT = Path(__file__).parents[1]
+from tools.sources import list_package_files, name_file
+
 # The modules that may delete a whole folder, by what they delete.
 ALLOWED = {
     "temporary folders": """
@@ -25,11 +25,6 @@ ALLOWED = {
 
 
 def test_only_known_modules_delete_folders() -> None:
-    packages = ("minrl/core", "minrl/extras", "minrl/api", "minrl/cli", "trainer", "analysis", "sweeps", "dashboards")
-    deleting = {
-        file.relative_to(ROOT).as_posix()
-        for package in packages
-        for file in (ROOT / package).rglob("*.py")
-        if re.search(r"\b(rmtree|remove_folder)\b", file.read_text(encoding="utf-8"))
-    }
-    assert deleting - {name for names in ALLOWED.values() for name in names.split()} == set()
+    deletes = re.compile(r"\b(rmtree|remove_folder)\b").search
+    deleting = {name_file(file) for file in list_package_files() if deletes(file.read_text(encoding="utf-8"))}
+    assert deleting == {name for names in ALLOWED.values() for name in names.split()}

@@ -10,15 +10,14 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from tools import oldest_versions
+from tools.sources import ROOT, list_package_files
 
-ROOT = Path(__file__).parents[1]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 REQUIRED = [*map(Requirement, PROJECT["dependencies"])]
 OPTIONAL = [
     Requirement(each) for extra, all_ in PROJECT["optional-dependencies"].items() if extra != "dev" for each in all_
 ]
 
-FOLDERS = ("minrl/api", "minrl/cli", "minrl/core", "minrl/extras", "trainer", "analysis", "sweeps", "dashboards")
 OTHER_TRAINERS = ROOT / "sweeps" / "specs"  # their scripts run in the environments of TRL and verl
 IMPORT = re.compile(r"^ *(?:from (\w+)[\w.]* import |import (\w+)[\w.]*(?: as \w+)?(?:$|  #))", re.MULTILINE)
 PACKAGE_OF = {"google": "protobuf", "hydra": "hydra-core", "pynvml": "nvidia-ml-py", "yaml": "pyyaml"}
@@ -29,11 +28,13 @@ def imported(file: Path) -> set[str]:
 
 
 def test_every_imported_package_is_declared() -> None:
-    files = [file for folder in FOLDERS for file in (ROOT / folder).rglob("*.py") if file.parent != OTHER_TRAINERS]
+    files = [file for file in list_package_files() if file.parent != OTHER_TRAINERS]
     used = {canonicalize_name(PACKAGE_OF.get(name, name)): file for file in files for name in imported(file)}
     declared = {canonicalize_name(each.name) for each in (*REQUIRED, *OPTIONAL)}
     assert {"torch", "protobuf", "vllm"} <= used.keys()
     assert {name: file for name, file in used.items() if name not in declared} == {}
+    assert set(PACKAGE_OF.values()) <= used.keys()
+    assert set().union(*map(imported, OTHER_TRAINERS.glob("*.py"))) - declared, "that folder needs no exception"
 
 
 def pins(text):

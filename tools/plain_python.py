@@ -9,19 +9,8 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-ROOT = Path(__file__).parents[1]
-FOLDERS = (
-    "minrl/api",
-    "minrl/cli",
-    "minrl/core",
-    "minrl/extras",
-    "trainer",
-    "sweeps",
-    "analysis",
-    "dashboards",
-    "benchmarks",
-    "tools",
-)
+from tools.sources import ROOT, list_package_files, list_python_files
+
 FROZEN = ROOT / "sweeps" / "specs"  # the code of these files is part of the ids of trials
 _TRUTH_NAME = re.compile(r"_?(is|are|has|have|was|with|needs|may|can|does|uses)(_\w+)?")
 _TRUTH_CALLS = {"all", "any", "bool", "isinstance", "startswith", "endswith", "exists"}
@@ -88,7 +77,10 @@ def _is_empty_on_a_condition(items: ast.expr) -> bool:
 
 
 def main() -> None:
-    paths = [Path(name).absolute() for name in sys.argv[1:]] or [ROOT / name for name in FOLDERS]
+    paths = [Path(name).absolute() for name in sys.argv[1:]] or [
+        *list_package_files(),
+        *list_python_files("benchmarks", "tools"),
+    ]
     files = [file for path in paths for file in (sorted(path.rglob("*.py")) if path.is_dir() else [path])]
     lines = [
         f"{file.relative_to(ROOT)}:{line}: {advice}"

@@ -86,7 +86,8 @@ class Grader:
             return checker
         if self.correct_by == "task":
             return f"{self.reward}, and {checker} decides what is correct"
-        return f"{self.reward}, correct from {self.correct_from:g}" + (f" by {self.correct_by}" * bool(self.correct_by))
+        decider = f" by {self.correct_by}" if self.correct_by else ""
+        return f"{self.reward}, correct from {self.correct_from:g}{decider}"
 
 
 @dataclass(frozen=True)

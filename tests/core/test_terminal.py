@@ -18,6 +18,7 @@ from tqdm import tqdm
 
 from minrl.core.terminal import escape_terminal_output, open_console, with_progress_bar
 from minrl.core.text_table import TextTable
+from tools.sources import list_package_files, name_file
 
 ROOT = Path(__file__).parents[2]
 ODD = {
@@ -69,14 +70,8 @@ def test_the_bar_of_a_download_is_redrawn(capsys: pytest.CaptureFixture[str]) ->
 
 def test_only_the_escaping_console_can_write_colours() -> None:
     """Another console, or a console's file, would let the colours in a text through."""
-    files = [
-        file
-        for package in ("analysis", "dashboards", "minrl/extras", "sweeps", "trainer")
-        for file in (ROOT / package).rglob("*.py")
-    ]
-    found = [file.name for file in files if re.search(r"(?<!\w)Console\(|console\.file|rich\.print", file.read_text())]
-    assert files
-    assert found == []
+    writes = re.compile(r"(?<!\w)Console\(|console\.file|rich\.print").search
+    assert [name_file(file) for file in list_package_files() if writes(file.read_text())] == []
 
 
 def on_a_terminal(folder: Path, *arguments: str) -> str:
