@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 
 from minrl.config import TrialConfig
-from minrl.config.accelerators import MachineSpec
+from minrl.config.accelerators import ACCELERATORS, MachineSpec
 from minrl.config.model import list_model_paths
 from minrl.config.reward_choice import describe_trained_reward
 from minrl.core.durations import format_duration
@@ -20,7 +20,8 @@ from minrl.sweeps.planning.trials import PlannedTrial, estimate_needs
 from minrl.trainer.evaluation.planned import find_later_limit
 from minrl.trainer.trial.display.tables import build_estimate_table
 from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate_gpu_memory_share, estimate_trial_resources
-from minrl.trainer.trial.forecast.shapes import describe_unknown_size, list_unknown_sizes
+from minrl.trainer.trial.forecast.memory_fit import AvailableGpus, ModelSizes, describe_starved_vllm
+from minrl.trainer.trial.forecast.shapes import describe_unknown_size, list_unknown_sizes, read_decoder_shape
 from minrl.trainer.trial.machine_needs import drop_unused_accelerator, estimate_published_bytes, peak_disk_bytes
 from minrl.trainer.trial.preflight import (
     count_task_heldout_problems,
@@ -49,6 +50,8 @@ def print_memory_needs(
     with warn_on_error("the estimate of memory and disk space"):
         known = [trial for trial in trials if not unknown or not list_unknown_sizes([trial.config.model])]
         needs = group_variants_by_estimate(known, machine)
+        for warning in dict.fromkeys(filter(None, map(_describe_starved_evaluation, known))):
+            print_warning(warning, console)
     for path in unknown:
         print_warning(f"{describe_unknown_size(path)}: there is no estimate of memory, time or disk space", console)
     for warning in dict.fromkeys(warning for need in needs for warning in need.warnings):
@@ -68,6 +71,22 @@ def print_memory_needs(
     return needs
 
 
+def _describe_starved_evaluation(trial: PlannedTrial) -> str | None:
+    """A warning if an evaluation sets a share for vLLM with which it could not start."""
+    name = drop_unused_accelerator(trial.config).resources.accelerator
+    for named, evaluation in trial.sampled_evaluations:
+        if name is not None and any(
+            item.startswith("rollout.gpu_memory_utilization=") for item in evaluation.execution
+        ):
+            config, gpus = (
+                evaluation.apply_to(trial.config),
+                AvailableGpus(f"one {name}", ACCELERATORS[name].memory_gib),
+            )
+            if problem := describe_starved_vllm(config, ModelSizes(read_decoder_shape(config.model)), gpus):
+                return f"evaluation {named.name} does not fit: {problem}. Remove that setting"
+    return None
+
+
 def print_estimates(needs: Mapping[TrialEstimate, Sequence[str]], console: Console) -> None:
     """Prints a table for each distinct estimate."""
     for need, labels in needs.items():
@@ -76,7 +95,7 @@ def print_estimates(needs: Mapping[TrialEstimate, Sequence[str]], console: Conso
         if need.fitted_settings:
             console.print(f"on one {need.accelerator}, a trial chooses {need.fitted_settings}", soft_wrap=True)
         if need.seconds is not None:
-            console.print(f"a trial takes about {format_duration(need.seconds.trial)}, with its evaluations")
+            console.print(f"a trial takes about {format_duration(need.seconds.trial)}, without named evaluations")
 
 
 def describe_disk_needs(

@@ -5,7 +5,8 @@ from dataclasses import dataclass, replace
 
 from minrl.config import TrialConfig
 from minrl.config.accelerators import ACCELERATORS, Accelerator
-from minrl.config.choices import EngineBackend, Offload
+from minrl.config.choices import EngineBackend, GeneratorBackend, Offload
+from minrl.core.values import format_scalar
 from minrl.trainer.evaluation.size import saves_last_checkpoint
 from minrl.trainer.models.decoder_shape import DecoderShape
 from minrl.trainer.trial.forecast.compute_time import (
@@ -18,6 +19,7 @@ from minrl.trainer.trial.forecast.compute_time import (
     estimate_trial_flops,
 )
 from minrl.trainer.trial.forecast.memory import (
+    GIB,
     STATE_BYTES,
     MemoryEstimate,
     averaged_weights_bytes,
@@ -169,7 +171,7 @@ class TrialEstimate:
     - response_range, seconds_range: the mean response length and the times in the fast and the slow scenario
     - warnings: what does not fit. `misfit` is the one of them that says that the GPU is too small
     - requirements: what `seconds` needs of the disk, and of the links between GPUs
-    - fitted_settings: what `engine.fit_to_gpu` chooses for the accelerator, as overrides
+    - fitted_settings: what a trial chooses for the accelerator, as overrides
     """
 
     parameters: int
@@ -260,8 +262,19 @@ def estimate_trial_resources(
         warnings=tuple(warnings),
         misfit=misfit,
         requirements=_list_requirements(config, sizes, work, seconds.step) if seconds else (),
-        fitted_settings=format_fitted_settings(config) if device and unfitted.engine.fit_to_gpu else "",
+        fitted_settings=_format_chosen_settings(unfitted, config, memory, device) if device else "",
     )
+
+
+def _format_chosen_settings(
+    given: TrialConfig, fitted: TrialConfig, memory: MemoryEstimate, device: Accelerator
+) -> str:
+    chosen = [format_fitted_settings(fitted)] if given.engine.fit_to_gpu else []
+    if given.rollout.backend is GeneratorBackend.vllm and given.rollout.gpu_memory_utilization is None:
+        chosen.append(f"rollout.gpu_memory_utilization={memory.sampler / GIB / device.memory_gib:.2g}")
+    if given.rollout.backend is GeneratorBackend.vllm and given.rollout.sleep is None:
+        chosen.append(f"rollout.sleep={format_scalar(memory.lent)}")
+    return " ".join(chosen)
 
 
 def _list_requirements(config: TrialConfig, sizes: ModelSizes, work: StepWork, step_seconds: float) -> tuple[str, ...]:

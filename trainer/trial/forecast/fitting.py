@@ -12,6 +12,7 @@ from minrl.core.values import format_scalar
 
 Settings = Mapping[str, Any]
 MemoryOption = Sequence[Settings]  # settings of one kind; each saves more memory than the one before
+AUTOMATIC_SHARE: Settings = {"rollout.gpu_memory_utilization": None}  # vLLM then takes only what is left
 MIN_SIZES = {"engine.micro_batch_tokens": 2048, "engine.logit_chunk_tokens": 512, "rollout.max_tokens_in_flight": 4096}
 
 
@@ -114,9 +115,7 @@ def _list_memory_options(config: TrialConfig, gpus: int | None) -> list[MemoryOp
         _halving_steps(config, "engine.logit_chunk_tokens"),
     ]
     if rollout.backend is GeneratorBackend.vllm:
-        share = int((rollout.gpu_memory_utilization or 0) * 20)  # without one, vLLM takes only what is left
-        options.insert(0, [{"rollout.sleep": True}])
-        options.append([{"rollout.gpu_memory_utilization": step / 20} for step in range(share, 0, -1)])
+        options = [[AUTOMATIC_SHARE], [{"rollout.sleep": True}], *options]
     else:
         options.append(_halving_steps(config, "rollout.max_tokens_in_flight"))
     options.append([{"engine.gradient_checkpointing": True, "engine.stored_layers": 0}])

@@ -16,7 +16,7 @@ from minrl.core.machine_check import format_bytes
 from minrl.trainer.models.decoder_shape import DecoderShape
 from minrl.trainer.sampling.vllm_sizes import MIN_FULL_RESPONSES
 from minrl.trainer.trial.forecast.compute_time import max_concurrent_responses
-from minrl.trainer.trial.forecast.fitting import Remedy, find_settings_that_fit, with_settings
+from minrl.trainer.trial.forecast.fitting import AUTOMATIC_SHARE, Remedy, find_settings_that_fit, with_settings
 from minrl.trainer.trial.forecast.memory import (
     GIB,
     MemoryEstimate,
@@ -110,12 +110,8 @@ def find_gpu_misfit(config: TrialConfig, gpus: AvailableGpus, longest_prompt: in
         least = replace(least, sampler=0.0)
     weights = sizes.shape.parameters * (2 if computes_in_bfloat16(config) else 4)
     lacks_room_for_weights = config.rollout.backend is GeneratorBackend.vllm and weights > memory.sampler
-    problem = _compare_with_gpu(memory, gpus)
-    if compute_gpu_share(memory, gpus.memory_gib) <= 1 and config.rollout.gpu_memory_utilization is not None:
-        problem = (
-            f"rollout.gpu_memory_utilization={config.rollout.gpu_memory_utilization:g} ({memory.sampler / GIB:.0f} "
-            f"GiB of {gpus.name}) has no room for vLLM's copy of the weights and one response"
-        )
+    is_too_large = compute_gpu_share(memory, gpus.memory_gib) > 1
+    problem = (not is_too_large and describe_starved_vllm(config, sizes, gpus)) or _compare_with_gpu(memory, gpus)
     remedies = _find_gpu_remedies(config, sizes, gpus, 1.0)
     texts = [_describe_gpu_remedy(remedy, unfitted, sizes, gpus) for remedy in remedies]
     return Misfit(
@@ -123,6 +119,17 @@ def find_gpu_misfit(config: TrialConfig, gpus: AvailableGpus, longest_prompt: in
         _join_remedies(texts, "a larger GPU, more GPUs or a smaller model"),
         lacks_room_for_weights or compute_gpu_share(least, gpus.memory_gib) > FORECAST_TOLERANCE,
         tuple(remedy.overrides for remedy in remedies),
+    )
+
+
+def describe_starved_vllm(config: TrialConfig, sizes: ModelSizes, gpus: AvailableGpus) -> str | None:
+    """The problem if `rollout.gpu_memory_utilization` is too small for vLLM to start."""
+    share, memory = config.rollout.gpu_memory_utilization, sizes.estimate_memory(config, gpus.device)
+    if share is None or _count_vllm_responses(config, sizes, memory) >= 1:
+        return None
+    return (
+        f"rollout.gpu_memory_utilization={share:g} ({memory.sampler / GIB:.0f} GiB of {gpus.name}) has no room for "
+        "vLLM's copy of the weights and one response"
     )
 
 
@@ -176,7 +183,7 @@ def _count_vllm_responses(config: TrialConfig, sizes: ModelSizes, memory: Memory
 
 
 def _find_gpu_remedies(config: TrialConfig, sizes: ModelSizes, gpus: AvailableGpus, share: float) -> list[Remedy]:
-    """Settings with which the trial needs at most this `share` of a GPU. vLLM's part is raised if it is too small."""
+    """Settings with which the trial needs at most this `share` of a GPU. A given share that starves vLLM is removed."""
 
     def has_room_for_vllm(changed: TrialConfig) -> bool:
         if changed.rollout.gpu_memory_utilization is None:  # it then takes at least that much
@@ -184,25 +191,15 @@ def _find_gpu_remedies(config: TrialConfig, sizes: ModelSizes, gpus: AvailableGp
         return _count_vllm_responses(changed, sizes, sizes.estimate_memory(changed, gpus.device)) >= MIN_FULL_RESPONSES
 
     def is_usable(changed: TrialConfig) -> bool:
-        return sizes.estimate_memory(changed, gpus.device).host <= gpus.host_bytes and has_room_for_vllm(changed)
+        return sizes.estimate_memory(changed, gpus.device).host <= gpus.host_bytes
 
     def fits(changed: TrialConfig) -> bool:
         return compute_gpu_share(sizes.estimate_memory(changed, gpus.device), gpus.memory_gib) <= share
 
-    starts = [{}, *({"rollout.gpu_memory_utilization": step / 20} for step in range(1, 19))]
-    start = next((settings for settings in starts if has_room_for_vllm(with_settings(config, settings))), None)
-    if start is None:
-        return []
-    remedies = find_settings_that_fit(
+    start = {} if has_room_for_vllm(config) else AUTOMATIC_SHARE
+    return find_settings_that_fit(
         config, fits, lambda changed: sizes.estimate_memory(changed, gpus.device).peak, gpus.count, is_usable, start
     )
-
-    def give_vllm_the_most(remedy: Remedy) -> Remedy:
-        """With the least memory that it needs, vLLM may sample several times more slowly."""
-        options = ({**remedy.settings, **settings} for settings in reversed(starts))
-        return Remedy(next((option for option in options if fits(with_settings(config, option))), remedy.settings))
-
-    return list(map(give_vllm_the_most, remedies)) if start else remedies
 
 
 def _describe_gpu_remedy(remedy: Remedy, unfitted: TrialConfig, sizes: ModelSizes, gpus: AvailableGpus) -> str:

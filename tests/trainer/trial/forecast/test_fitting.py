@@ -21,7 +21,7 @@ def suggested(warning: str) -> list[list[str]]:
     [
         (["scale=one_gpu", "model=qwen2_5_math_1_5b"], 1, "engine.offload=optimizer"),
         (["scale=one_gpu", "model=qwen2_5_math_7b", "resources.accelerator=h100-80gb"], 4, "engine.ranks=4"),
-        (["scale=paper_qwen_7b", "engine.ranks=4", HALF_FOR_VLLM], None, "rollout.gpu_memory_utilization=0.35"),
+        (["scale=paper_qwen_7b", "engine.ranks=4", HALF_FOR_VLLM], None, "rollout.gpu_memory_utilization=null"),
         (["scale=paper_qwen_1_5b", *LARGE_PASSES], None, "engine.micro_batch_tokens=16384"),
         (["scale=small", "resources.gpus=0.25"], None, "engine.micro_batch_tokens=8192"),
     ],
@@ -50,12 +50,9 @@ def test_lora_is_a_second_way_unless_it_is_in_use() -> None:
     assert not estimate_trial_resources(compose([*scale, "model.lora_rank=32"])).warnings
 
 
-def test_if_vllm_needs_more_memory_it_gets_the_most_that_fits() -> None:
-    overrides = ["scale=one_gpu", "model=qwen2_5_math_7b", "model.lora_rank=32", "resources.accelerator=rtx4090-24gb"]
-    overrides.append(HALF_FOR_VLLM)
-    (warning,) = estimate_trial_resources(compose(overrides)).warnings
-    settings = suggested(warning)[0]
-    suggestion = estimate_trial_resources(compose([*overrides, *settings]))
-    least = estimate_trial_resources(compose([*overrides, *settings, "rollout.gpu_memory_utilization=0.75"]))
-    assert suggestion.warnings == least.warnings == ()
-    assert suggestion.seconds.trial < least.seconds.trial / 2
+@pytest.mark.parametrize("share", [0.03, 0.95])
+def test_a_share_that_is_too_small_or_too_large_is_left_to_minrl(share: float) -> None:
+    (warning,) = estimate_trial_resources(
+        compose(["scale=one_gpu", f"rollout.gpu_memory_utilization={share}"])
+    ).warnings
+    assert suggested(warning)[0] == ["rollout.gpu_memory_utilization=null"]

@@ -25,7 +25,7 @@ def test_a_scale_recomputes_nothing_on_its_own_gpu(scale):
     assert fitted.engine.logit_chunk_tokens == fitted.engine.micro_batch_tokens
     estimate = estimate_trial_resources(config)
     assert not estimate.warnings
-    assert estimate.fitted_settings == format_fitted_settings(fitted)
+    assert estimate.fitted_settings.startswith(f"{format_fitted_settings(fitted)} rollout.")
     assert (estimate.memory, estimate.seconds) == ((same := estimate_trial_resources(fitted)).memory, same.seconds)
 
 

@@ -1,5 +1,8 @@
 """vLLM's share of a GPU next to the trainer, and whether it sleeps."""
 
+import json
+import re
+
 import pytest
 
 from minrl.config.accelerators import ACCELERATORS
@@ -84,3 +87,20 @@ def test_a_trial_chooses_what_the_forecast_says(settings, monkeypatch):
 
 def test_memory_of_another_program_counts_as_missing(monkeypatch):
     assert choose_on_gpu(monkeypatch, H200, free_share=0.35)[1]
+
+
+@pytest.mark.parametrize(("share", "is_too_small"), [(0.01, True), (0.3, False)])
+def test_a_dry_run_shows_the_choice_and_checks_the_share_of_an_evaluation(share, is_too_small, minrl, tmp_path):
+    content = {
+        "name": "mine",
+        "overrides": ["rollout=vllm", "model.num_heads=2"],
+        "resources": {"gpus": 1},
+        "variants": {"grpo": ["algorithm=grpo"]},
+        "evaluations": {"low": [f"rollout.gpu_memory_utilization={share}"]},
+        "seeds": [0],
+    }
+    (tmp_path / "mine.yaml").write_text(json.dumps(content))
+    result = minrl("sweep", "mine.yaml", "--dry-run", "--details", "--machine", "1x4090")
+    printed = " ".join((result.stdout + result.stderr).split())
+    assert re.search(r"a trial chooses rollout.gpu_memory_utilization=0\.\d+ rollout.sleep=false", printed), printed
+    assert ("evaluation low does not fit" in printed) is is_too_small
