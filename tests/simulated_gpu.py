@@ -73,6 +73,7 @@ def start_simulation() -> None:
     device.found = _RaisingList()
     _report_gpus(patch)
     _redirect_torch_to_cpu(patch)
+    round_like_cublas(patch)
     streams = SimpleNamespace(Stream=Mock(), current_stream=Mock(), stream=nullcontext)
     patch.setattr(weight_average, "torch", SimpleNamespace(cuda=streams, lerp=torch.lerp))
     use_fast_cpu_kernels(torch.bfloat16, torch.device("cpu"))
@@ -126,6 +127,24 @@ def _redirect_torch_to_cpu(patch: pytest.MonkeyPatch) -> None:
     # A recomputed layer sees the true device, which torch would compare with the simulated one.
     patch.setitem(checkpoint._allowed_determinism_checks_to_fns, "default", lambda x: (x.shape, x.dtype))
     patch.setattr(checkpoint, "_infer_device_type", lambda *_: "cpu")
+
+
+def round_like_cublas(patch: pytest.MonkeyPatch) -> None:
+    """As measured on an H200: `addmm` rounds its product before it adds, and `mm` with `out_dtype` does not."""
+    mm, addmm = torch.mm, torch.addmm
+
+    def multiply(a: Tensor, b: Tensor, out_dtype: torch.dtype | None = None, **options: Any) -> Tensor:
+        if out_dtype is None:
+            return mm(a, b, **options)
+        assert a.dtype == b.dtype
+        with torch.autocast("cpu", enabled=False):
+            return mm(a.to(out_dtype), b.to(out_dtype))
+
+    def multiply_and_add(added: Tensor, a: Tensor, b: Tensor, **options: Any) -> Tensor:
+        return added + mm(a, b) if a.is_cuda and not options else addmm(added, a, b, **options)
+
+    patch.setattr(torch, "mm", multiply)
+    patch.setattr(torch, "addmm", multiply_and_add)
 
 
 def _on_true_device(function: Callable[..., Any]) -> Callable[..., Any]:

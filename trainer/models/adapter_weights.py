@@ -37,19 +37,18 @@ class LoraAdapter(NamedTuple):
         return LoraAdapter(self.up.T, self.down.T)
 
 
-def linear_with_adapter(
-    x: Tensor, weight: Tensor, bias: Tensor | None, adapter: LoraAdapter | None, in_place: bool = False
-) -> Tensor:
+def linear_with_adapter(x: Tensor, weight: Tensor, bias: Tensor | None, adapter: LoraAdapter | None) -> Tensor:
     """Like `functional.linear` with the changed weight. An adapter of zeros gives the same result as none.
 
-    `in_place` saves a copy, but autocast and `cpu_kernels` do not apply to it.
+    In bfloat16 on a GPU, it has no gradient.
     """
     rows = x.reshape(-1, x.shape[-1])
-    if adapter is None:
-        output = functional.linear(rows, weight)
+    change = None if adapter is None else functional.linear(functional.linear(rows, adapter.down), adapter.up)
+    if rows.is_cuda and weight.dtype is torch.bfloat16:  # there, addmm rounds the product before it adds
+        product = torch.mm(rows, weight.T, out_dtype=torch.float32)
+        output = (product if change is None else product.add_(change)).bfloat16()
     else:
-        change = functional.linear(functional.linear(rows, adapter.down), adapter.up)
-        output = change.addmm_(rows, weight.T) if in_place else torch.addmm(change, rows, weight.T)
+        output = functional.linear(rows, weight) if change is None else torch.addmm(change, rows, weight.T)
     if bias is not None:  # last, because the small change would be lost in it
         output += bias
     return output if x.dim() == 2 else output.view(*x.shape[:-1], len(weight))

@@ -56,10 +56,10 @@ def _adapted_layers(model: Any) -> list[Any]:
     return [module for module in model.modules() if hasattr(module, "adapter_sources")]
 
 
-# As an operator, it is opaque to torch.compile, which might split its addmm into a rounded product and a sum.
+# As an operator, it is opaque to torch.compile, which might round its product before the sum.
 @torch.library.custom_op("minrl::adapted_linear", mutates_args=())
 def _adapted_linear(x: Tensor, weight: Tensor, bias: Tensor | None, down: Tensor, up: Tensor) -> Tensor:
-    return linear_with_adapter(x, weight, bias, LoraAdapter(down, up), in_place=x.is_cuda)
+    return linear_with_adapter(x, weight, bias, LoraAdapter(down, up))
 
 
 @_adapted_linear.register_fake

@@ -8,6 +8,7 @@ from torch import Tensor
 from transformers import AutoConfig, AutoModelForCausalLM, PreTrainedModel
 
 from minrl.config import ModelConfig
+from minrl.trainer.algorithm.fake_device import FakeDeviceMode
 from minrl.trainer.models.adapter_weights import LoraAdapter, linear_with_adapter
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.lora import (
@@ -26,6 +27,7 @@ from minrl.trainer.models.lora_files import (
     read_saved_adapter_rank,
     save_lora_policy,
 )
+from tests.simulated_gpu import round_like_cublas
 
 pytest.importorskip("peft")  # in an environment that was made before LoRA
 
@@ -144,6 +146,20 @@ def test_a_small_change_survives_the_product_but_neither_merging_nor_a_later_sum
     merged = (weight + adapter.weight_change()).bfloat16()
     assert share_kept(linear_with_adapter(x, merged, bias, None) - before, exact) < 0.3
     assert share_kept((before + exact.bfloat16()) - before, exact) < 0.3
+
+
+def test_a_small_change_survives_the_rounding_of_a_gpu(monkeypatch: pytest.MonkeyPatch) -> None:
+    round_like_cublas(monkeypatch)
+    noise = torch.Generator().manual_seed(0)
+    with FakeDeviceMode("cuda:0"):
+        shapes = [(2048, 64), (256, 64), (4, 64), (256, 4)]
+        x, weight, down, up = (torch.randn(shape, generator=noise).to("cuda:0", torch.bfloat16) for shape in shapes)
+        adapter = LoraAdapter(down, 1e-4 * up)
+        exact = x.double() @ adapter.weight_change().double().T
+        before = linear_with_adapter(x, weight, None, None)
+        assert share_kept(linear_with_adapter(x, weight, None, adapter) - before, exact) == pytest.approx(1, abs=0.05)
+        assert share_kept(torch.addmm(exact.bfloat16(), x, weight.T) - before, exact) < 0.3
+        assert torch.equal(linear_with_adapter(x, weight, None, LoraAdapter(down, 0 * up)), before)
 
 
 @pytest.mark.parametrize("kind", KINDS)

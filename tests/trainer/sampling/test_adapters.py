@@ -16,7 +16,6 @@ from minrl.core.rollout import Problem
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.evaluation.evaluated_model import resolve_evaluated_model
 from minrl.trainer.evaluation.policy_sampler import open_policy_samplers
-from minrl.trainer.models.adapter_weights import LoraAdapter, linear_with_adapter
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.lora import load_training_models, trainable_parameters
 from minrl.trainer.models.saving import copy_base_model_files
@@ -200,9 +199,3 @@ def test_an_adapter_that_rounding_hides_is_not_checked():
     assert not hidden.is_conclusive
     with pytest.raises(RehearsalError):
         replace(hidden, difference=float("nan")).check()
-
-
-def test_adding_in_place_gives_the_same_output():
-    x, weight, down, up = torch.randn(4, 8, 8, generator=torch.Generator().manual_seed(0))
-    arguments = (x, weight, weight[0], LoraAdapter(down, up))
-    assert torch.equal(linear_with_adapter(*arguments, in_place=True), linear_with_adapter(*arguments))
