@@ -90,7 +90,13 @@ def method(step):
 """
 
 
-@pytest.mark.parametrize("settings", [[], ["model.lora_rank=4", "engine.dtype=bfloat16"]], ids=["full", "lora"])
+@pytest.mark.parametrize(
+    "settings",
+    [
+        pytest.param([], id="full", marks=pytest.mark.thorough),
+        pytest.param(["model.lora_rank=4", "engine.dtype=bfloat16"], id="lora"),
+    ],
+)
 def test_a_trial_starts_one_engine_for_all_its_evaluations(settings, tmp_path, write_spec, minrl_process, second_long):
     """The seeds have base models of their own, and the variants other limits. Their compiled code is still the same."""
     (tmp_path / "keys.py").write_text(LOGS_KEY)

@@ -13,7 +13,6 @@ from minrl.core.values import read_yaml
 from tools.documented.texts import ROOT, format_table, link_arxiv_ids, read_attribute_docstrings, read_first_comment
 
 HEAD = ("Setting", "Default", "Meaning")
-NO_GPU = " Not tested on a GPU yet."  # the README and gpu.md say it for all presets
 SCALE_SETTINGS = ("optim.lr", "rollout.prompts_per_step", "rollout.n", "rollout.max_response_length", "trainer.steps")
 
 
@@ -33,7 +32,7 @@ def format_presets_table() -> str:
     rows = [
         (
             f"`{group}={name}`",
-            link_arxiv_ids(read_first_comment(PRESETS_DIR / group / f"{name}.yaml")).removesuffix(NO_GPU),
+            link_arxiv_ids(read_first_comment(PRESETS_DIR / group / f"{name}.yaml")),
         )
         for group in PRESET_GROUPS
         if group != "algorithm"

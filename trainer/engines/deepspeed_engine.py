@@ -12,8 +12,6 @@ state. To resume, rank 0 reads one parameter at a time, and sends each rank its 
 Two other formats were not taken. DeepSpeed's universal checkpoint needs another program to convert the normal one, and
 does not exist without ZeRO. torch.distributed.checkpoint reshards, too, but it needs wrappers around DeepSpeed's flat
 tensors, has no checksums, and its metadata is a pickle, which can run code.
-
-Offloading and the GPU path have not been run on a GPU yet.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,6 +1,6 @@
 """The default engine: plain PyTorch in one process. On a CPU it uses float32, on a GPU bfloat16 autocast.
 
-The weights are always float32. The GPU path has not been run on a GPU yet.
+The weights are always float32.
 """
 
 import math
@@ -177,8 +177,6 @@ def _are_weights_finite(weights: Sequence[Tensor]) -> bool:
 
 # --- critic updates ---------------------------------------------------------------------------------------------------
 # Trains the critic in micro-batches, as `TorchEngine` trains the policy.
-#
-# The GPU path has not been run on a GPU yet.
 
 
 class CriticTrainer:

@@ -1,7 +1,7 @@
 """Sets a model's attention, and with it the layout of sequences in a pass: padded, packed, or as a prefix tree.
 
 `attention_choice` has the kinds, and the rule that chooses one. This module tells it what the machine and the model
-support. The kernels for packed sequences have not run on a GPU yet.
+support.
 """
 
 import logging

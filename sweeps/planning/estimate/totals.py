@@ -25,8 +25,8 @@ from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate_trial_
 from minrl.trainer.trial.machine_needs import drop_unused_accelerator, peak_disk_bytes
 
 FORECAST_NOTE = (
-    "The range is an estimate from the response lengths and sampling times of public runs. minrl has not been tested "
-    "on a GPU. A rehearsal on the GPU measures the time."
+    "The range is an estimate from the response lengths and sampling times of public runs. "
+    "A rehearsal on the GPU measures the time."
 )
 VariantsByEstimate = Mapping[TrialEstimate, Sequence[str]]  # as `group_variants_by_estimate` returns them
 

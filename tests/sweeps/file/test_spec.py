@@ -1,6 +1,7 @@
 """A sweep file is refused in one line, with nothing written, exactly when it has a fault."""
 
 import json
+import re
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -10,6 +11,7 @@ import yaml
 
 import minrl
 from minrl.config.compose import compose
+from minrl.config.preset_files import PRESETS_DIR
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import parse_seeds
 from minrl.sweeps.file.spec import load_spec
@@ -280,3 +282,12 @@ def test_a_variants_value_wins_over_the_common_one(write_spec) -> None:
     spec = load_spec(write_spec(overrides=["rollout.n=6"], variants={"common": [], "own": ["rollout.n=8"]}))
     sizes = {trial.identity.variant: trial.config.rollout.n for trial in expand_to_trials(spec)}
     assert sizes == {"common": 6, "own": 8}
+
+
+def test_what_the_presets_advise_for_a_sweep_file_is_valid(tmp_path: Path) -> None:
+    texts = [path.read_text() for path in PRESETS_DIR.glob("*/*.yaml")]
+    advice = [line for text in texts for line in re.findall(r"add `([^`]+)` to the sweep file", text)]
+    assert advice
+    for line in advice:
+        (tmp_path / "small.yaml").write_text(f"{GOOD}{line}\n")
+        assert load_spec(tmp_path / "small.yaml").resources

@@ -1,5 +1,5 @@
 # @package _global_
-# Your data and any pretrained model on one GPU; default: Qwen2.5-0.5B-Instruct. Not tested on a GPU yet.
+# Your data and any pretrained model on one GPU; default: Qwen2.5-0.5B-Instruct.
 #
 # Add task.params.train=FILE, and model.path=MODEL for another model. The learning rate is the usual one for pretrained
 # models, and responses have room for a few steps of reasoning.

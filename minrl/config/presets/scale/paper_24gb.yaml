@@ -1,5 +1,5 @@
 # @package _global_
-# Maths, Qwen2.5-Math-1.5B with LoRA, one GPU of 24 GB, data of arXiv 2504.11343. Not tested on a GPU yet.
+# Maths, Qwen2.5-Math-1.5B with LoRA, one GPU of 24 GB, data of arXiv 2504.11343.
 #
 # The authors' data and prompt, and the paper's benchmarks and group size, with smaller batches, shorter responses and
 # fewer steps. The learning rate is the usual one for LoRA.

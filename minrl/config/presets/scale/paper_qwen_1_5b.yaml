@@ -1,5 +1,5 @@
 # @package _global_
-# Maths, Qwen2.5-Math-1.5B, 4 GPUs, settings of the code released with arXiv 2504.11343. Not tested on a GPU yet.
+# Maths, Qwen2.5-Math-1.5B, 4 GPUs, settings of the code released with arXiv 2504.11343.
 #
 # RLHFlow/Minimal-RL: prompts of up to 1024 and responses of up to 3072 tokens, 1024 prompts x 4 per step in
 # mini-batches of 256 prompts, AdamW at 1e-6 with weight decay 0.01, constant, clip 1.0. They train for one

@@ -1,5 +1,5 @@
 # @package _global_
-# Maths, Qwen2.5-Math-7B, 8 GPUs, settings of arXiv 2504.11343. Not tested on a GPU yet.
+# Maths, Qwen2.5-Math-7B, 8 GPUs, settings of arXiv 2504.11343.
 #
 # 1024 prompts x 4 per step, AdamW at 1e-6; mini-batches of 512, taken to be prompts (the paper does not state the
 # unit); average@16 at temperature 1 on MATH-500, Minerva Math and OlympiadBench; 300 steps, as in its figures. The

@@ -1,5 +1,5 @@
 # @package _global_
-# Maths, Qwen2.5-Math-1.5B with LoRA, one GPU of 24 GB, for the sweep paper_small. Not tested on a GPU yet.
+# Maths, Qwen2.5-Math-1.5B with LoRA, one GPU of 24 GB, for the sweep paper_small.
 #
 # The authors' data and prompt, and the benchmarks and group size of arXiv 2504.11343. A limit of 1024 tokens would cut
 # off a fifth of this model's responses. Verdicts rest on the final evaluation, so it is precise, and the curves are cheap.

@@ -1,5 +1,5 @@
 # @package _global_
-# Generated sums, 34 M parameters, one GPU. Not tested on a GPU yet.
+# Generated sums, 34 M parameters, one GPU.
 defaults:
   - override /task: arithmetic_small
   - override /model: small_qwen2

@@ -44,7 +44,7 @@ def test_it_shows_how_many_trials_run_at_a_time_and_how_long_all_take(minrl: Min
     assert f"4 trials to run take about {format_duration(2 * found.seconds.trial)}; " in output
     assert f"{low:.1f} to {high:.1f} GPU-hours ({hours:.1f} expected)" in output
     assert f"{2 * low:.2f} EUR to {2 * high:.2f} EUR" in output
-    assert "not been tested on a GPU" in output
+    assert "The range is an estimate" in output
     assert "not on this machine" not in output
     assert set(spec.parent.rglob("*")) == before
 
