@@ -169,8 +169,10 @@ class CopyImporter:
 
     def _note_write(self, path: str) -> None:
         """A script that the trial generates runs as generated. A module that it has imported stays as it is."""
+        if path not in self._code:
+            return
         modules = [getattr(module, "__dict__", {}).get("__file__") for module in sys.modules.copy().values()]
-        if path in self._code and path not in modules:
+        if path not in modules:
             with open(self._get_written_mark(path), "wb"):
                 pass
 

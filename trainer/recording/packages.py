@@ -63,8 +63,8 @@ class SiteFolder:
     def _packages_by_entry(self) -> dict[str, list[str]]:
         packages = defaultdict(list)
         for package, folder in self._metadata_folders.items():
-            listing = _read_text(folder / "RECORD") or _read_text(folder / "top_level.txt")
-            for entry in {*_TOP_LEVEL_NAME.findall(listing), package.replace("-", "_")} - {"__pycache__"}:
+            listing = folder / "RECORD" if (folder / "RECORD").is_file() else folder / "top_level.txt"
+            for entry in {*_read_top_level_names(listing, read_file_stamp(str(listing))), package.replace("-", "_")}:
                 packages[entry].append(package)
         return packages
 
@@ -94,6 +94,12 @@ def split_installed_path(path: str) -> tuple[str, str] | None:
     """The folder site-packages with this path, and the entry of that folder. None for a path outside any."""
     match = _SITE_PATH.match(path)
     return (match[1], match[2]) if match else None
+
+
+@cache
+def _read_top_level_names(listing: Path, _stamp: object) -> frozenset[str]:
+    """A process asks again for each trial, and an environment's listings have megabytes."""
+    return frozenset(_TOP_LEVEL_NAME.findall(_read_text(listing))) - {"__pycache__"}
 
 
 def _read_text(path: Path) -> str:
