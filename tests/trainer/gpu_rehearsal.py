@@ -22,6 +22,7 @@ def rehearse_scale(folder: Path, scale: str, *settings: str) -> tuple[dict[str, 
     write_model(folder / "model", shape=SHAPE)
     write_copies(folder / "copies")
     environment = {**os.environ, "PYTHONPATH": build_python_path(folder, ROOT)}
+    environment.pop("VLLM_LOGGING_LEVEL", None)  # an earlier test may have started vLLM in this process
     for command in (
         ["init", "paper", "--scale", scale, "--variants", "reinforce", "--seeds", "0", *SMALL.split(), *settings],
         ["data", "prepare", "paper.yaml", "--source", "copies"],

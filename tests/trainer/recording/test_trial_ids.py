@@ -41,6 +41,8 @@ ENUMS = (
     *(Architecture, Attention, Offload, Dtype, Objective, Schedule),
 )
 OTHERS = {
+    "rollout.gpu_memory_utilization": 0.5,
+    "rollout.sleep": True,
     **{"engine.backend": "deepspeed", "rollout.backend": "vllm", "task.name": "math"},
     **{f"algorithm.{name}": f"trainer.algorithm.methods:{name}" for name in ("advantage", "loss", "step")},
     **{"model.others": {"teacher": "some/model"}, "optim.optimizer": "sgd"},

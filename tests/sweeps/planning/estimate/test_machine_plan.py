@@ -36,7 +36,7 @@ def test_it_shows_how_many_trials_run_at_a_time_and_how_long_all_take(minrl: Min
     assert "2 x l4-24gb: 2 of 4 trials run at a time" in output
     ((found, _),) = group_variants_by_estimate(expand_to_trials(load_spec(spec), missing=[])).items()
     assert found.seconds is not None
-    parts = 9000 * found.seconds.step + 11 * found.seconds.evaluation + found.seconds.saving
+    parts = found.seconds.start + 9000 * found.seconds.step + 11 * found.seconds.evaluation + found.seconds.saving
     assert found.seconds.trial == pytest.approx(parts)
     hours = 4 * found.seconds.trial / 3600
     assert found.seconds_range is not None
