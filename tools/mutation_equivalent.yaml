@@ -66,9 +66,7 @@ analysis/statistics/means.py:
   - 'estimate_heterogeneity: between <= TIE_TOLERANCE ** 2 -> between < TIE_TOLERANCE ** 2'
 analysis/statistics/power.py:
   A search that begins or grows otherwise ends at the same number:
-  - 'units_needed: (1, 2) -> (1, 3)'
-  - 'units_needed: (1, 2) -> (2, 2)'
-  - 'units_needed: 2 * high -> 3 * high'
+  - 'find_min_sample_size: 2 -> 3'
   Quantiles are fine enough:
   - 'module: NUM_SD_QUANTILES = 1000 -> NUM_SD_QUANTILES = 1001'
   Without room nothing passes on either side:

@@ -10,13 +10,17 @@ import pytest
 
 from minrl.config import TrialConfig
 from minrl.core.errors import DamagedError
+from minrl.records.backup import read_intact_backup
 from minrl.records.directory import MIRROR_FILE, MetricLine, TrialIdentity, TrialRecord
 from minrl.records.reevaluation import (
     FINAL_EVAL_FILE,
     delete_final_evaluation,
     read_all_metric_lines,
     read_final_eval_settings,
+    read_final_metric_lines,
+    read_replacing_eval_settings,
     write_final_evaluation,
+    write_final_metrics,
 )
 from minrl.records.repair import find_record_damage
 
@@ -65,3 +69,31 @@ def test_damaged_final_evaluation_is_reported(record: TrialRecord) -> None:
     with pytest.raises(DamagedError):
         read_all_metric_lines(record)
     assert [str(fault) for fault in find_record_damage(record) if FINAL_EVAL_FILE in str(fault)]
+
+
+def test_the_headline_keeps_the_names_of_its_metrics(record: TrialRecord) -> None:
+    line = MetricLine(1, 5, {"final/all/average_at_64": 0.25, "timing_s/final": 2.0})
+    write_final_metrics(record, line, ASKED)
+    assert read_final_metric_lines(record) == [line]
+
+
+def test_a_deleted_evaluation_takes_only_its_own_copies_along(record: TrialRecord, make_group: MakeGroup) -> None:
+    before = read_intact_backup(record.path).keys()
+    write_final_evaluation(record, MetricLine(1, 5, {"final/all/average_at_64": 0.25}), ASKED, [make_group(3)])
+    assert read_intact_backup(record.path).keys() > before
+    delete_final_evaluation(record)
+    assert before
+    assert read_intact_backup(record.path).keys() == before
+
+
+@pytest.mark.parametrize("overrides", [[], ["evaluation.temperature=0.5"]])
+def test_only_a_replaced_evaluation_has_replacing_settings(record: TrialRecord, overrides: list[str]) -> None:
+    asked = ASKED | {"overrides": overrides}
+    write_final_metrics(record, MetricLine(1, 5, {"final/all/average_at_64": 0.25}), asked)
+    assert read_replacing_eval_settings(record) == (asked if overrides else None)
+
+
+def test_an_evaluation_without_its_metrics_is_damaged(record: TrialRecord) -> None:
+    record.write_json(FINAL_EVAL_FILE, {"step": 1, "timestamp_ms": 5, "asked": ASKED})
+    with pytest.raises(DamagedError, match="an entry is missing"):
+        read_final_eval_settings(record)

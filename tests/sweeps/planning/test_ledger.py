@@ -326,3 +326,18 @@ def test_a_long_list_of_resumed_trials_is_shortened(begin: Callable[..., TrialRo
     (row.path / "checkpoints" / "step_2").mkdir(parents=True)
     [line] = describe_resumed_trials([row] * 9)
     assert line == f"resuming: {'; '.join(['grpo, seed 0 from step 2 of 50'] * 4)} and 5 more"
+
+
+def test_a_damaged_record_is_a_warning_once_the_trial_is_done(begin: Callable[..., TrialRow], tmp_path: Path) -> None:
+    row = begin(LifecycleState.done, step=80)
+    assert not row.warnings
+    (row.path / "trial.json").write_text("{")
+    [damaged, _] = read_trial_rows(tmp_path / "small", read_plan(tmp_path / "small")["trials"])
+    assert damaged.state is TrialState.done
+    assert ["trial.json" in warning for warning in damaged.warnings] == [True]
+
+
+def test_a_trial_without_a_status_is_at_step_0(trials: list[PlannedTrial], tmp_path: Path) -> None:
+    record = TrialRecord(tmp_path / "small" / trials[0].directory)
+    record.create(trials[0].config, trials[0].identity, {"code_hash": RESULTS_VERSION})
+    assert read_ledger(tmp_path / "small")[0].step == 0

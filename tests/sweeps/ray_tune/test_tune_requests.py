@@ -2,6 +2,7 @@
 
 import pickle
 from contextlib import nullcontext
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -179,3 +180,11 @@ def test_tunes_run_ends_if_only_its_ended_processes_can_have_the_gpus(build, tmp
         patch.setattr("minrl.sweeps.running.queue.release_gpus", lambda trial: None)  # its process is still there
         built.watcher.on_trial_complete(0, [], trial)
     assert built.suggest() == Searcher.FINISHED
+
+
+@pytest.mark.parametrize("avoided", [None, frozenset({"node/0"})])
+def test_room_for_a_job_is_sought_outside_the_slots_that_it_avoids(build, monkeypatch, avoided):
+    built, asked = build(), []
+    monkeypatch.setattr(tuner, "has_room_elsewhere", lambda job, slots, parked: asked.append(slots))
+    built.watcher.has_room_for(replace(built.suggest()["job"], avoided=avoided))
+    assert asked == [avoided or frozenset()]

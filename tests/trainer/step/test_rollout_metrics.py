@@ -191,3 +191,11 @@ def test_a_sample_row_has_the_response_its_verdict_and_its_advantage() -> None:
     assert [row.score for row in rows] == [None, None, 0.25, 0.5]
     assert [row.parts for row in rows] == [{}, {}, {"judge": 0.25}, {"judge": 0.5}]
     assert [row.logprobs for row in rows] == [(0.0,) * 3, (-1.0,) * 4, (-2.0,), (-3.0,)]
+
+
+def test_problems_weigh_the_same_in_groups_of_different_sizes() -> None:
+    groups = [group("a", (Verdict.correct,), (7,)), group("b", (Verdict.wrong,) * 3, (4, 4), (5, 5, 5), (6, 6, 6, 6))]
+    advantages = [GroupAdvantages((1.0,), (0.0,), (False,)), GroupAdvantages((-1.0,) * 3, (0.0,) * 3, (False,) * 3)]
+    metrics = compute_rollout_metrics(groups, advantages, scores().of_rows(range(4)))
+    assert metrics[keys.REWARD_ACCURACY] == 0.5
+    assert metrics[keys.RESPONSE_LENGTH_MEAN] == (1 + 3) / 2

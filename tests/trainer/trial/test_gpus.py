@@ -252,3 +252,7 @@ def test_train_has_its_gpu_before_a_check_can_start_cuda(mock, monkeypatch, tmp_
     with pytest.raises(ConfigError, match=r"^GPU-1abc$"):
         train_single_trial(["resources.gpus=1"], None, tmp_path, None, offline=True)
     assert MachineGpus().reserve(OTHER, 1) == ("GPU-1abc",)
+
+
+def test_no_gpu_is_blocked_before_the_first_attempt(uses: Path) -> None:
+    assert not MachineGpus().is_blocked
