@@ -21,24 +21,18 @@ DEVELOP := $(VENV)/.develops
 # What needs more than a plain install: a service, another engine, a device, or a lot of time.
 ELSEWHERE := postgres or chaos or gpu or fetch or machines
 SLOW := long or deepspeed or upstream
-# CI sets both. `THOROUGH=` leaves out the tests with that mark (CONTRIBUTING.md has the rule), and `CORE=` what `make test` has run.
-THOROUGH ?= yes
+# `CORE=` leaves out what `make test` has run.
 CORE ?= yes
-CHOSEN := $(if $(THOROUGH),, and not thorough)
 REMAINING := $(if $(CORE),, and not core)
 TEST_TOOLS := pytest pytest-timeout pytest-xdist hypothesis jsonschema pillow nbformat nbclient playwright axe-playwright-python
 TEST_TOOLS += httpx botocore
 RESULT_TESTS := tests/analysis tests/analysis/imports tests/dashboards tests/core tests/api/test_results.py tests/records/tracking
 SWEEP_TESTS := tests/test_main_path.py tests/sweeps/test_sweep.py tests/sweeps/test_interrupt.py tests/sweeps/ray_tune/test_tuner.py tests/dashboards/test_ui.py
-TORCH_TESTS := $(addprefix tests/trainer/,algorithm engines evaluation models sampling step trial test_loop.py test_temperature.py)
 LOCKED_EXTRAS := gpu data notebooks cluster s3 wandb
 PYTEST = OMP_NUM_THREADS=1 $(BIN)/python -m pytest
 # A file of tests at a time, in the order that tests/conftest.py gives. On two cores: the long tests wait for other programs
 # nearly half of the time, so a third process uses what the cores have left.
 BY_FILE := --dist loadfile --no-loadscope-reorder
-IN_TIME = -p tools.thorough_tests -r fE $(if $(SINCE),--since $(SINCE)) $(if $(UNTIL_TIME),--until-time $(UNTIL_TIME))
-# Three processes share the cores, so a test gets twice its usual time.
-BY_CHANGE = $(IN_TIME) --timeout 1200
 # Creates the environment $(1) if it is missing, checks it, and adds uv. A Python before 3.7 cannot read the script.
 define CREATE_ENVIRONMENT
 @"$(PYTHON)" -c 'import runpy, sys; \
@@ -132,30 +126,30 @@ lint-to-file:
 test-core: $(DEVELOP)
 	@$(PYTEST) -n 2 $(BY_FILE) --durations 5 -m core
 
-test-fast: $(DEVELOP) ## All tests that start no Ray, browser or server
-	@$(PYTEST) -n 2 $(BY_FILE) --durations 5 -m "not ($(SLOW) or vllm or $(ELSEWHERE))$(REMAINING)"
+test-fast: $(DEVELOP) ## CI's tests that start no Ray, browser or server
+	@$(PYTEST) -n 2 $(BY_FILE) --durations 5 -m "not ($(SLOW) or vllm or release or $(ELSEWHERE))$(REMAINING)"
 
-test-long: $(DEVELOP) ## The tests that take long, those with DeepSpeed (g++), and tests/upstream
-	$(PYTEST) -n 3 $(BY_FILE) $(if $(UNTIL_TIME),$(IN_TIME)) --durations 10 -m "($(SLOW)) and not (vllm or $(ELSEWHERE))$(CHOSEN)$(REMAINING)"
+test-long: $(DEVELOP) ## CI's tests that take long, those with DeepSpeed (g++), and tests/upstream
+	$(PYTEST) -n 3 $(BY_FILE) --durations 10 -m "($(SLOW)) and not (vllm or release or $(ELSEWHERE))$(REMAINING)"
 
-# Those with vLLM need GPU_VENV, which `make test-vllm` creates.
-test-thorough: $(DEVELOP) ## The thorough tests of your change (SINCE=COMMIT), then others (until UNTIL_TIME, as from date +%s)
-	@$(MAKE) --no-print-directory --jobs 2 --keep-going --output-sync thorough-on-cpu thorough-with-vllm
-
-.PHONY: test-thorough thorough-on-cpu thorough-with-vllm
-thorough-on-cpu:
-	$(PYTEST) -n 2 $(BY_FILE) $(BY_CHANGE) -m "thorough and not (vllm or $(ELSEWHERE))"
-
-thorough-with-vllm:
-	CUDA_VISIBLE_DEVICES= OMP_NUM_THREADS=1 $(GPU_VENV)/bin/python -m pytest $(BY_CHANGE) -m "thorough and vllm and not ($(ELSEWHERE))"
-
-test-vllm: BIN := $(GPU_VENV)/bin
-test-vllm: CHECK_MACHINE := no
-test-vllm: export CUDA_VISIBLE_DEVICES :=
-test-vllm: install-gpu ## The trainer's core and the tests with vLLM, in GPU_VENV but on a CPU
+test-vllm release-with-vllm: BIN := $(GPU_VENV)/bin
+test-vllm release-with-vllm: CHECK_MACHINE := no
+test-vllm release-with-vllm: export CUDA_VISIBLE_DEVICES :=
+test-vllm: install-gpu ## CI's tests with vLLM, and those that depend on PyTorch's version, in GPU_VENV but on a CPU
 	$(ADD_GPU_TEST_TOOLS)
-	$(PYTEST) -n 2 $(BY_FILE) --durations 5 -m core $(TORCH_TESTS)
-	$(PYTEST) -n 2 $(BY_FILE) --durations 10 -m "(vllm or both_environments) and not (core or $(ELSEWHERE))$(CHOSEN)"
+	$(PYTEST) -n 2 $(BY_FILE) --durations 10 -m "(vllm or both_environments) and not (release or $(ELSEWHERE))"
+
+test-release: ## All that CI leaves out and that needs no GPU (hours)
+	@$(MAKE) --no-print-directory --keep-going test-package release-on-cpu release-with-vllm test-rare test-oldest test-newest
+
+# Their own processes share the cores, so these tests get twice the usual time.
+.PHONY: test-release release-on-cpu release-with-vllm
+release-on-cpu: $(DEVELOP) environments
+	$(PYTEST) -n 2 $(BY_FILE) --timeout 1200 -m "release and not (vllm or $(ELSEWHERE))"
+
+release-with-vllm: install-gpu
+	$(ADD_GPU_TEST_TOOLS)
+	$(PYTEST) -n 2 $(BY_FILE) --timeout 1200 -m "release and vllm and not ($(ELSEWHERE))"
 
 test-package: ## Build both wheels, install them, and use them without this folder
 	$(call CREATE_ENVIRONMENT,$(AWKWARD_VENV))

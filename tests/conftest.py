@@ -78,7 +78,7 @@ def _read_test_list(name: str) -> list[str]:
 
 
 CORE_PATHS = {ROOT / "tests" / line for line in _read_test_list("core_tests.txt")}
-THOROUGH_RULES = _read_test_list("thorough_tests.txt")
+RELEASE_RULES = _read_test_list("release_tests.txt")
 NOT_FAST = {"long", "deepspeed", "upstream", "vllm", "postgres", "chaos", "gpu", "fetch", "machines"}
 
 MARK = re.compile(r"pytest\.mark\.(\w+)")
@@ -105,6 +105,14 @@ def without_cached_checks() -> Generator[None]:
     """Tests in this process patch what the checks call, which the cache cannot know. Their subprocesses do use it."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(importlib.import_module("minrl.config.check_cache"), "find_results_folder", lambda: None)
+        yield
+
+
+@pytest.fixture(autouse=True, scope="session")
+def without_waiting_for_the_disk() -> Generator[None]:
+    """No test cuts the power. Those of durable writes watch the calls of `fsync` themselves."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "fsync", lambda descriptor: None)
         yield
 
 
@@ -229,7 +237,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     possible = [of_all, *([*of_all, name] for name in {*MARK.findall(text)}), MARK.findall(text)]
     if _is_core_file(collection_path):
         possible.append([*of_all, "core"])
-    possible += [[*marks, "thorough"] for marks in possible if not NOT_FAST.isdisjoint(marks)]
+    possible += [[*marks, "release"] for marks in possible if not NOT_FAST.isdisjoint(marks)]
     selects = Expression.compile(config.option.markexpr).evaluate
     return None if any(selects(lambda name, marks=marks: name in marks) for marks in possible) else True
 
@@ -238,13 +246,13 @@ def pytest_itemcollected(item: pytest.Item) -> None:
     is_fast = NOT_FAST.isdisjoint(mark.name for mark in item.iter_markers())
     if is_fast and _is_core_file(item.path):
         item.add_marker(pytest.mark.core)
-    if not is_fast and is_listed_as_thorough(item.nodeid.removeprefix("tests/")):
-        item.add_marker(pytest.mark.thorough)
+    if not is_fast and is_listed_for_release(item.nodeid.removeprefix("tests/")):
+        item.add_marker(pytest.mark.release)
 
 
-def is_listed_as_thorough(test: str) -> bool:
-    """The last line of thorough_tests.txt that matches decides."""
-    for rule in reversed(THOROUGH_RULES):
+def is_listed_for_release(test: str) -> bool:
+    """The last line of release_tests.txt that matches decides."""
+    for rule in reversed(RELEASE_RULES):
         name = rule.removeprefix("!")
         if test == name or test.startswith((f"{name}/", f"{name}::", f"{name}[")):
             return not rule.startswith("!")

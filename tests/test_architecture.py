@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import CORE_PATHS, THOROUGH_RULES, is_listed_as_thorough
+from tests.conftest import CORE_PATHS, RELEASE_RULES, is_listed_for_release
 from tools.sources import ROOT, list_package_files, list_python_files
 
 HEAVY = ("torch", "ray", "vllm", "transformers", "deepspeed", "mlflow", "pandas", "plotly", "numpy", "hydra")
@@ -250,16 +250,28 @@ def test_the_listed_core_tests_exist() -> None:
 
 
 def test_the_tests_in_the_rules_of_ci_exist() -> None:
-    for rule in THOROUGH_RULES:
+    for rule in RELEASE_RULES:
         path, _, test = rule.removeprefix("!").partition("::")
         assert (ROOT / "tests" / path).exists(), rule
         assert not test or f"def {test.partition('[')[0]}(" in (ROOT / "tests" / path).read_text(), rule
-        assert is_listed_as_thorough(rule.removeprefix("!")) is not rule.startswith("!"), rule
+        assert is_listed_for_release(rule.removeprefix("!")) is not rule.startswith("!"), rule
 
 
-def test_ci_runs_all_tests_of_the_scheduler() -> None:
-    names = ("sweep", "interrupt", "starting", "shared_folder", "object_storage", "workers_with_a_command")
-    folders = list_python_files("tests/sweeps/ray_tune", "tests/sweeps/running", "tests/sweeps/changing")
-    for file in (*folders, *(ROOT / f"tests/sweeps/test_{name}.py" for name in names)):
-        assert "mark.thorough" not in file.read_text(), file
-        assert not is_listed_as_thorough(str(file.relative_to(ROOT / "tests"))), file
+SCENARIOS = {
+    "Ray": "sweeps/test_interrupt.py::test_a_sweep_that_was_stopped_and_killed_ends_like_an_undisturbed_one",
+    "workers": "sweeps/running/workers/test_worker.py::test_two_workers_of_which_one_is_killed",
+    "Slurm": "sweeps/slurm/test_slurm.py::test_one_command_runs_a_sweep_to_its_end",
+    "DeepSpeed": "trainer/engines/test_deepspeed.py::test_a_rank_that_dies_ends_the_run_with_its_name",
+    "vLLM": "trainer/test_vllm_run.py::test_an_interrupted_trial_resumes_to_the_same_numbers",
+    "MLflow": "records/tracking/test_mirror.py::test_a_server_that_goes_away_and_comes_back",
+    "browser": "dashboards/test_page.py::test_an_exported_page_shows_everything_without_a_network",
+}
+
+
+@pytest.mark.parametrize("boundary", SCENARIOS)
+def test_ci_has_a_real_scenario_for_each_boundary(boundary: str) -> None:
+    path, _, beginning = SCENARIOS[boundary].partition("::")
+    body = ast.parse((ROOT / "tests" / path).read_text()).body
+    [test] = [node for node in body if isinstance(node, ast.FunctionDef) and node.name.startswith(beginning)]
+    assert "pytest.mark.release" not in map(ast.unparse, test.decorator_list)
+    assert not is_listed_for_release(f"{path}::{test.name}")

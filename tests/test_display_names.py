@@ -33,6 +33,7 @@ def write_named_sweep(runs_dir: Path, **options) -> Path:
 
 
 @pytest.mark.parametrize("options", [{"states": {("vz", 3): "failed"}}, {"axes": {"optim.lr_scale": [1, 3, 9]}}])
+@pytest.mark.release
 def test_people_read_no_id_and_programs_no_name(options: dict, tmp_path: Path, minrl: Minrl) -> None:
     sweep = write_named_sweep(tmp_path / "runs", **options)
     study, command = open_study("mine", sweep.parent), ("compare", "mine", "--against", "vq")
@@ -95,7 +96,7 @@ def test_pooled_sweeps_keep_their_names_and_tell_equal_ones_apart() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.thorough
+@pytest.mark.release
 def test_an_edited_name_trains_nothing_and_is_no_new_look(tmp_path: Path, minrl_process: Minrl, minrl: Minrl) -> None:
     log = """echo x >> {dir}/started; echo '{{"step": 1, "accuracy": 0.{level}{seed}}}' > {dir}/log.jsonl"""
     content = {"name": "mine", "command": log, "metrics": "jsonl", "seeds": [0]}

@@ -177,12 +177,13 @@ def trained_folder(user_folder: Path, tmp_path_factory: pytest.TempPathFactory, 
 
 @pytest.mark.usefixtures("checked_here")
 @pytest.mark.parametrize("example", [example for example in RUNNABLE if not SLOW.search(example)])
+@pytest.mark.release
 def test_an_example_runs(example: str, user_folder: Path, tmp_path: Path) -> None:
     run_example(example, user_folder, tmp_path)
 
 
 @pytest.mark.long
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize("example", [example for example in RUNNABLE if SLOW.search(example)])
 def test_an_example_on_results_runs(
     example: str, trained_folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

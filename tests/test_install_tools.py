@@ -143,6 +143,7 @@ def test_the_check_knows_the_locked_cuda():
     assert f"nvidia-cuda-runtime=={machine_check.LOCKED_CUDA}." in (ROOT / "constraints-gpu.txt").read_text()
 
 
+@pytest.mark.release
 def test_make_creates_nothing_on_an_unsuitable_machine(tmp_path):
     command = ["make", "install-gpu", f"GPU_VENV={tmp_path}/venv", f"PYTHON={sys.executable}"]
     variables = {**os.environ, "CC": "no-such-compiler", "PIP_NO_INDEX": "1"}

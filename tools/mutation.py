@@ -51,7 +51,7 @@ NEVER_RELOADED = (
     "minrl.core.seeds",
     "minrl.core.values",
 )
-MARKS = "not (long or vllm or deepspeed or postgres or chaos or gpu or fetch or machines or upstream)"
+MARKS = "not (long or vllm or deepspeed or postgres or chaos or gpu or fetch or machines or upstream or release)"
 ALGORITHM, ENGINES = "tests/trainer/algorithm/test_", "tests/trainer/engines/test_"
 MEASURES, STATISTICS, CLAIMS = (f"tests/analysis/{name}/test_" for name in ("measures", "statistics", "claims"))
 RAY_TUNE, CHANGING = (f"tests/sweeps/{name}/test_" for name in ("ray_tune", "changing"))
@@ -86,7 +86,7 @@ TESTS = {  # module: files of its tests, the nearest first
     "minrl/records/checksums.py": [f"{RECORDS}checksums.py"],
     "minrl/records/earlier_ends.py": [f"{RECORDS}earlier_ends.py"],
     "minrl/records/reevaluation.py": [f"{RECORDS}reevaluation.py", "tests/trainer/evaluation/test_final.py"],
-    "minrl/records/repair.py": [f"{RECORDS}repair.py"],
+    "minrl/records/repair.py": [f"{RECORDS}lost_status.py"],
     "trainer/trial/gpus.py": ["tests/trainer/trial/test_gpus.py"],
     "analysis/figures/paper_figures.py": ["tests/analysis/figures/test_paper_figures.py"],
     "analysis/measures/endpoints.py": [f"{MEASURES}endpoints.py", f"{MEASURES}saturation.py"],

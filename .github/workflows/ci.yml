@@ -19,9 +19,5 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-        with:
-          fetch-depth: 0  # to find what has changed
       - uses: ./.github/actions/prepare
       - run: .ci/run
-        env:
-          SINCE: ${{ github.event.pull_request.base.sha }}

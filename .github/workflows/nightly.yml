@@ -1,4 +1,4 @@
-# All tests that need no GPU, and the oldest and newest versions that pyproject.toml allows.
+# The parts of `make test-release`.
 name: Nightly
 
 on:
@@ -16,10 +16,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-fast, test-long, test-vllm, test-rare, test-oldest, test-newest]
+        target: [test-package, release-on-cpu, release-with-vllm, test-rare, test-oldest, test-newest]
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/prepare
       - run: make develop environments
-        if: matrix.target != 'test-vllm'  # which installs the environment for GPUs
+        if: matrix.target != 'release-with-vllm'  # which installs the environment for GPUs
       - run: make ${{ matrix.target }}

@@ -94,7 +94,7 @@ def test_a_notebook_runs_on_the_shipped_runs_and_is_kept_with_its_pictures(
     assert opened == [([source], None), *[(WEIGHTS,)] * (name[:2] <= "03")]
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("notebook_name", "text"),
     [("01_positive_only", "pair: 4 done"), ("04_clipping", "No paper_figure_2: it needs 3 of")],
@@ -154,7 +154,7 @@ def test_a_notebook_prints_the_line_of_a_missing_variant_in_place_of_its_figure(
     assert "raft: [algorithm=raft]" in shown["paper_figure_2"].html
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("sweep", "answered"), [("demo", {"02_filtering"}), ("README", {"01_positive_only", "03_normalization"})]
 )
@@ -237,7 +237,7 @@ def test_figures_fit_the_window_of_a_notebook(asdiv, monkeypatch):
     assert [asdiv.figure("result", width=width).layout.width for width in (None, 1200)] == [820, 1200]
 
 
-@pytest.mark.parametrize("sweep", [pytest.param("paper", marks=pytest.mark.thorough), "paper_small"])
+@pytest.mark.parametrize("sweep", [pytest.param("paper", marks=pytest.mark.release), "paper_small"])
 def test_notebooks_answer_on_the_sweeps_of_the_paper(sweep, planted, monkeypatch):
     variants = yaml.safe_load(find_sweep_file(sweep).read_text())["variants"]
     study = Study(
@@ -278,7 +278,7 @@ assert study.status()["state"].tolist() == ["done"] * 6 and study.compare("soft_
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_a_notebook_trains_a_sweep_and_leaves_nothing_in_its_kernel(tmp_path: Path) -> None:
     notebook = nbformat.read(FOLDER / "07_your_idea.ipynb", as_version=4)
     assert sum("image/png" in output.data for cell in notebook.cells for output in cell.get("outputs", ())) == 1

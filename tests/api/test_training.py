@@ -94,7 +94,7 @@ def test_a_trial_is_trained_and_evaluated(tmp_path: Path, monkeypatch: pytest.Mo
     assert json.loads(Path("results/summary.json").read_text()) == found.summary
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 def test_a_custom_trainer_is_tuned() -> None:
     Path("trainer.py").write_text(TRAINER)
@@ -106,7 +106,7 @@ def test_a_custom_trainer_is_tuned() -> None:
         minrl.sweep(tuning.file, runs_dir="other")
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 def test_a_failed_trial_is_an_error_and_the_others_are_kept() -> None:
     Path("trainer.py").write_text(TRAINER)

@@ -15,7 +15,7 @@ sys.exit(sys.argv[1] == "bad")
 
 
 @pytest.mark.long
-@pytest.mark.thorough
+@pytest.mark.release
 def test_a_part_that_fails_keeps_its_earlier_results(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "part.py").write_text(PART)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))

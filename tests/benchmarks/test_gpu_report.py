@@ -65,7 +65,7 @@ def test_each_token_ends_a_response_with_the_same_chance(inputs):
 
 @pytest.mark.vllm
 @pytest.mark.long
-@pytest.mark.thorough
+@pytest.mark.release
 def test_vllm_alone_samples_what_the_trial_samples(inputs, run_module, tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", build_python_path(ROOT))
     run_module("benchmarks.gpu.run_minrl", "one_gpu", inputs, tmp_path / "minrl.json")
@@ -83,7 +83,7 @@ def test_vllm_alone_samples_what_the_trial_samples(inputs, run_module, tmp_path,
 
 
 @pytest.mark.long
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize("variant", ["default", "fastest"])
 def test_trl_takes_the_same_steps(variant, inputs, run_module, tmp_path, monkeypatch):
     """Without vLLM, which TRL starts only on a GPU."""

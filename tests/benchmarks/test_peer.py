@@ -130,7 +130,7 @@ def test_updates_match_trl(work: StepWorkload, tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.thorough
+@pytest.mark.release
 def test_the_benchmark_times_equal_token_counts(work: StepWorkload, tmp_path: Path) -> None:
     csv = tmp_path / "rounds.csv"
     measure_case(SpeedCase("small", work, fixed=True), Path(sys.executable), 0, tmp_path, CsvResultWriter(csv, PART))

@@ -44,7 +44,7 @@ def test_the_table_has_the_best_rate_among_those_with_all_seeds(tmp_path: Path) 
 
 
 @pytest.mark.long
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize("run_study", [run_with_minrl, run_with_trl])
 def test_a_side_reports_each_run(run_study, tmp_path: Path) -> None:
     shape = ModelConfig(hidden_size=32, intermediate_size=64, num_layers=1, num_heads=2, max_positions=512)

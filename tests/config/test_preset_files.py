@@ -48,7 +48,7 @@ def by_us(*overrides: str) -> str:
     return json.dumps(config_to_dict(compose(overrides)))
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=[pytest.mark.long] * (name != "quickstart")) for name in list_built_in_sweeps()]
 )
@@ -104,7 +104,7 @@ def test_configs_share_no_mutable_state() -> None:
     assert first.task.params
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 def test_precomposed_algorithms_equal_separately_composed_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("minrl.config.preset_files._precomposed", {})

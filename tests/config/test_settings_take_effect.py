@@ -222,7 +222,7 @@ REWARD = ["task.reward=effects.py:sums", "task.correct_from=1"]
         pytest.param(["algorithm=reinforce"], marks=[pytest.mark.long]),
         pytest.param(["algorithm=reinforce", *REWARD], marks=[pytest.mark.long]),
         *(
-            pytest.param([*method, *grader], marks=[pytest.mark.long, pytest.mark.thorough])
+            pytest.param([*method, *grader], marks=[pytest.mark.long, pytest.mark.release])
             for method in (
                 *([f"algorithm={name}"] for name in ("grpo", "nsr", "dpo", "dapo")),
                 ["algorithm=raftpp", "rollout.prompts_per_step=32"],  # an update needs correct responses of two lengths

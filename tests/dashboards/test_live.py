@@ -120,7 +120,7 @@ def test_a_group_opens_and_its_tokens_are_shaded(page: Page) -> None:
     assert "entropy" in page.locator("p.token").inner_text()
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_the_view_state_survives_new_steps(page: Page, sweep: Sweep) -> None:
     """The response that keys go through, half a word that is searched for once it is whole, a list that was opened."""
     page.get_by_role("link", name="Responses", exact=True).click()

@@ -84,7 +84,7 @@ def test_an_exported_page_shows_everything_without_a_network(browser: Browser, f
         assert [url for url in asked if not url.startswith(("file:", "data:", "blob:", "about:"))] == []
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_every_view_of_a_server_can_be_read(browser: Browser, served: str) -> None:
     """By axe, which knows contrast, names and roles."""
     axe = Axe()
@@ -98,7 +98,7 @@ def test_every_view_of_a_server_can_be_read(browser: Browser, served: str) -> No
         assert [url for url in asked if not url.startswith((served, "data:", "blob:", "about:"))] == []
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_the_page_fits_a_phone_and_is_readable_in_dark_mode(browser: Browser, served: str) -> None:
     axe = Axe()
     with opened(browser, color_scheme="dark") as page:
@@ -110,14 +110,14 @@ def test_the_page_fits_a_phone_and_is_readable_in_dark_mode(browser: Browser, se
             assert _serious(axe, page) == [], view
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_a_figure_shows_the_names_of_its_variants(browser: Browser, served: str) -> None:
     with opened(browser) as page:
         look_at(page, served, "figures&figure=frontier")
         assert "grpo" in page.locator(".figures .entries span").all_text_contents()
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_links_of_earlier_versions_open_their_part(browser: Browser, served: str) -> None:
     with opened(browser, viewport={"width": 1280, "height": 600}) as page:
         look_at(page, served, "curves&metrics=actor/lr")
@@ -165,7 +165,7 @@ def _top(page: Page, selector: str) -> float:
     return float(page.locator(selector).first.evaluate("it => it.getBoundingClientRect().top"))
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_effects_fit_a_phone_and_are_dark_in_dark_mode(browser: Browser, served: str) -> None:
     with opened(browser, color_scheme="dark", viewport={"width": 390, "height": 800}) as page:
         for name in ("effects", "frontier", "group_composition"):
@@ -180,7 +180,7 @@ def test_effects_fit_a_phone_and_are_dark_in_dark_mode(browser: Browser, served:
             assert not re.search("#000000|#222222", chart.evaluate("it => JSON.stringify([it.data, it.layout])"))
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_the_search_finds_metrics_with_and_without_a_panel(browser: Browser, served: str) -> None:
     with opened(browser) as page:
         look_at(page, served, "training")
@@ -195,7 +195,7 @@ def test_the_search_finds_metrics_with_and_without_a_panel(browser: Browser, ser
         assert page.locator("figcaption b").all_text_contents() == ["actor/lr", "Gradient norm"]
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_a_chart_that_comes_into_view_twice_at_once_is_drawn_without_an_error(browser: Browser, served: str) -> None:
     twice = """window.IntersectionObserver = class extends IntersectionObserver {
         constructor(notify, options) { super((entries) => notify([...entries, ...entries]), options); } }"""
@@ -213,7 +213,7 @@ def _serious(axe: Axe, page: Page) -> list[tuple[str, str]]:
     return [(each["id"], each["nodes"][0]["html"][:200]) for each in found if each["impact"] in ("serious", "critical")]
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_hiding_a_variant_updates_all_charts_and_the_url(browser: Browser, served: str) -> None:
     with opened(browser) as page:
         look_at(page, served, "curves")
@@ -232,7 +232,7 @@ def test_hiding_a_variant_updates_all_charts_and_the_url(browser: Browser, serve
         assert not page.locator(".differences").get_by_label("grpo", exact=True).is_checked()
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_a_double_click_shows_a_variant_alone_and_a_button_all_again(browser: Browser, served: str) -> None:
     with opened(browser) as page:
         look_at(page, served, "curves")
@@ -246,7 +246,7 @@ def test_a_double_click_shows_a_variant_alone_and_a_button_all_again(browser: Br
         assert not page.get_by_role("button", name="show all").is_visible()
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_the_keyboard_alone_reaches_a_view_and_its_controls(browser: Browser, served: str) -> None:
     with opened(browser) as page:
         look_at(page, served, "board")

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_search_filters_while_typing_and_marks_what_it_finds(tmp_path: Path, browser: Browser, serve: Serve) -> None:
     sweep = write_copied_sweep(tmp_path, runs=2, steps=5).stem
     fill_mlflow_store(tmp_path / "runs", sweep)

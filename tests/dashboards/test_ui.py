@@ -196,7 +196,7 @@ def test_trials_of_minrl_train_are_shown_if_there_is_no_sweep(tmp_path: Path) ->
 
 
 @pytest.mark.long
-@pytest.mark.thorough
+@pytest.mark.release
 def test_many_variants_are_readable_and_a_reload_brings_a_new_evaluation(
     store_uri: str, tmp_path: Path, browser: Browser
 ) -> None:

@@ -54,7 +54,7 @@ def test_outputs_are_what_their_commands_print(page: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("page", list_console_pages(), ids=lambda page: page.stem)
 def test_the_commands_that_train_succeed(page: Path) -> None:

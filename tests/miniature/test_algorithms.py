@@ -31,7 +31,7 @@ pytestmark = [
 Ranks = tuple[DeepSpeedEngine, Path, dict[str, Any]]
 
 
-@pytest.fixture(scope="module", params=[3, pytest.param(2, marks=pytest.mark.thorough)], ids="zero{}".format)
+@pytest.fixture(scope="module", params=[3, pytest.param(2, marks=pytest.mark.release)], ids="zero{}".format)
 def ranks(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ranks]:
     """An engine, its base model and its first state."""
     base = write_miniature_model(tmp_path_factory.mktemp("base"), layers=2)

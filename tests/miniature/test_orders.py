@@ -138,7 +138,7 @@ def test_zero3_matches_one_process_in_each_order_of_the_basic_operations(tmp_pat
     compare_on_walk(build_walk(BASIC_OPERATIONS), tmp_path, 3, 2)
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("stage", "overrides"),
     [(3, ()), (2, ()), (3, ("model.lora_rank=4",)), (3, ("engine.offload=all",))],

@@ -28,7 +28,7 @@ from tests.small_model import write_copies
 from tests.sweeps.conftest import start_minrl
 
 pytestmark = [
-    pytest.mark.thorough,
+    pytest.mark.release,
     pytest.mark.long,
     pytest.mark.vllm,
     pytest.mark.deepspeed,

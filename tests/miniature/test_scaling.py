@@ -44,7 +44,7 @@ def test_the_list_has_the_sizes_of_the_libraries() -> None:
 
 
 @pytest.mark.deepspeed
-@pytest.mark.parametrize("launcher", [ForkedLauncher, pytest.param(LocalLauncher, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("launcher", [ForkedLauncher, pytest.param(LocalLauncher, marks=pytest.mark.release)])
 def test_each_rank_has_the_scaled_thresholds(launcher: type, tmp_path: Path) -> None:
     pytest.importorskip("deepspeed")
     base = write_miniature_model(tmp_path, layers=2)

@@ -21,7 +21,7 @@ pytestmark = [
 ]
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize("name", ["ppo", "dpo"])
 def test_a_trial_on_two_ranks_resumes_and_logs_what_one_process_logs(name: str, tmp_path: Path) -> None:
     def start(folder: str, *overrides: str) -> Iterator[Any]:

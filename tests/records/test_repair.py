@@ -66,7 +66,7 @@ def trials(tmp_path_factory: pytest.TempPathFactory, tiny_config: Compose, bases
     return {name: _run(tiny_config(*STEPS), folder / name, bases_dir, count) for name, count in steps.items()}
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 @pytest.mark.parametrize("harm", HARMS)
 @pytest.mark.parametrize("ended", ["done", "interrupted"])

@@ -298,7 +298,7 @@ def check_good_files(folder: Path) -> None:
         load_spec(folder / "nowhere.yaml")
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.timeout(0 if CASES > USUAL else 300)
 def test_a_sweep_file_is_planned_or_rejected_in_one_line(tmp_path: Path) -> None:
     run_watched(check_drawn_files, tmp_path)

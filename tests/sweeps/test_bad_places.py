@@ -52,7 +52,7 @@ def finish(process):
     return process.returncode
 
 
-@pytest.mark.parametrize("fault", ["bad", pytest.param("crash", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("fault", ["bad", pytest.param("crash", marks=pytest.mark.release)])
 def test_a_bad_worker_leaves_its_trials_to_a_healthy_one(fault, tmp_path, start, minrl, monkeypatch):
     def work(place, job):
         monkeypatch.setenv("PLACE", place)
@@ -75,7 +75,7 @@ def test_a_bad_worker_leaves_its_trials_to_a_healthy_one(fault, tmp_path, start,
     assert [place["slurm_job"] for place in rows[0]["set_aside"]] == ["102"]
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize("command", ["sweep", "work"])
 def test_resumed_trials_leave_a_bad_gpu_and_a_broken_variant_fails_alone(command, mock, tmp_path, start, minrl):
     keys = ON_A_GPU + "resume: bash train.sh {dir} {seed} {variant}"
@@ -91,7 +91,7 @@ def test_resumed_trials_leave_a_bad_gpu_and_a_broken_variant_fails_alone(command
     assert minrl("status", "week")[1].count("error of broken") == 1
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_a_sweep_waits_for_filled_gpus_and_status_names_them(mock, tmp_path, start, minrl):
     mock.show(23100, 23100)
     sweep = start("sweep", *write_shell_sweep(tmp_path, "week", ["a"], [0], ON_A_GPU))
@@ -102,7 +102,7 @@ def test_a_sweep_waits_for_filled_gpus_and_status_names_them(mock, tmp_path, sta
     assert (tmp_path / "attempts").read_text() == "1 a-0\n"
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("gpus", "bad", "code"), [(3, ["head0", "head1"], 0), (2, ["head0", "head1"], 1), (0, ["other"], 0)]
 )

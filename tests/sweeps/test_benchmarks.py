@@ -164,6 +164,7 @@ def test_the_time_counts_each_response_of_a_benchmark(sweep, monkeypatch):
     assert many - without == pytest.approx(2 * (few - without))
 
 
+@pytest.mark.release
 def test_the_forecast_for_gpus_counts_a_benchmark(minrl, write_spec, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     write_rows(tmp_path / "train.jsonl", make_sums(range(3000)))

@@ -30,7 +30,7 @@ def assert_warns_once(result, exit_code=0):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("command", ["sweep", pytest.param("work", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("command", ["sweep", pytest.param("work", marks=pytest.mark.release)])
 def test_ray_and_workers_finish(command, minrl_process, write_spec, runs_dir, store_of_runs, tmp_path):
     (tmp_path / "sitecustomize.py").write_text(SITECUSTOMIZE)
     assert_warns_once(minrl_process(command, str(write_spec())))

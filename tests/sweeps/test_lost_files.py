@@ -1,7 +1,7 @@
 """Whichever file of a sweep is lost, `minrl doctor --fix` and the same command lose no other, and repeat no training.
 
 Each sweep has one finished trial, and one that is interrupted after a checkpoint. Every kind of file gets a harm that a
-seed chooses, and the thorough tests apply each harm.
+seed chooses, and the tests before a release apply each harm.
 """
 
 import builtins
@@ -221,7 +221,7 @@ def test_each_kind_of_file(sweep: Sweep) -> None:
     check_losses(sweep, [(file, rng.choice(HARMS)) for file in choose_one_file_of_each_kind(sweep, rng)], rng)
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 @pytest.mark.parametrize("harm", HARMS)
 def test_each_kind_of_file_with_each_harm(sweep: Sweep, harm: str) -> None:

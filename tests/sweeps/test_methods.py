@@ -44,7 +44,7 @@ def trial(folder, variant, seed):
     return next(it for it in records if (it.identity().variant, it.identity().seed) == (variant, seed))
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 @pytest.mark.timeout(600)
 @pytest.mark.usefixtures("store_of_runs")
@@ -65,7 +65,7 @@ def test_a_stateful_method_has_the_same_bytes_alone_in_a_sweep_and_after_a_kill(
     assert numbers(found[0]) == numbers(found[1]) == numbers(found[2])
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 def test_comparisons_report_other_samples_updates_problems_and_forks(tmp_path, trained_here, write_spec, minrl):
     (tmp_path / "methods.py").write_text(METHODS.format(marker=tmp_path / "kill"))
@@ -100,7 +100,8 @@ def test_a_part_of_a_sweep_keeps_the_variants_that_it_continues(write_spec):
 
 
 def test_the_estimate_of_memory_counts_a_teacher():
-    alone = compose(["scale=paper_qwen_1_5b", "algorithm.step=mine:distill"])
+    """With a fixed share for vLLM, which would otherwise give way to the teacher."""
+    alone = compose(["scale=paper_qwen_1_5b", "algorithm.step=mine:distill", "rollout.gpu_memory_utilization=0.6"])
     taught = replace(alone, model=replace(alone.model, others={"teacher": alone.model.path}))
     shape = read_decoder_shape(alone.model)
     peaks = [estimate_trial_resources(config).memory.peak for config in (alone, taught)]

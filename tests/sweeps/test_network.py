@@ -55,7 +55,7 @@ def test_a_sweep_and_its_ui_contact_no_host(tmp_path: Path, write_spec: WriteSpe
     assert not list((tmp_path / "home").glob("*ray*"))
 
 
-@pytest.mark.parametrize("proxy", ["", pytest.param("http://192.0.2.3:3128", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("proxy", ["", pytest.param("http://192.0.2.3:3128", marks=pytest.mark.release)])
 def test_figures_contact_no_host(proxy: str, tmp_path: Path) -> None:
     if find_browser() is None:
         pytest.skip("there is no Chromium")
@@ -64,20 +64,20 @@ def test_figures_contact_no_host(proxy: str, tmp_path: Path) -> None:
     assert list((tmp_path / "figures").rglob("*.png"))
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.vllm
 def test_a_trial_with_vllm_contacts_no_host(tmp_path: Path) -> None:
     settings = [*SECOND_LONG, "model.hidden_size=32", "model.num_heads=1", "rollout=vllm", *FEW_TOKENS]
     assert record_attempts([*COMMAND, "train", *settings], tmp_path, **VARIABLES, **{ACTIVE_VARIABLE: "1"}) == set()
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_a_trial_with_two_ranks_looks_up_only_its_own_address(tmp_path: Path, write_spec: WriteSpec) -> None:
     """PyTorch's TCPStore asks the name server for the name of 127.0.0.1. SECURITY.md lists this exception."""
     spec = write_spec(variants=ONE_VARIANT, overrides=[*SECOND_LONG, "engine=deepspeed", "engine.ranks=2"])
     assert record_attempts([*COMMAND, "sweep", str(spec)], tmp_path) <= {"1.0.0.127.in-addr.arpa"}
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_the_head_of_a_cluster_contacts_no_host(tmp_path: Path) -> None:
     assert record_attempts([sys.executable, "-c", CLUSTER], tmp_path) == set()

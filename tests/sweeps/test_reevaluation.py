@@ -162,7 +162,7 @@ def test_a_sweep_without_submissions_is_evaluated_if_its_file_gives_the_same_tri
     assert read_trained_files(trained_here) == trained
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 @pytest.mark.parametrize("command", ["sweep", "work"])
 def test_evaluations_run_under_ray_and_on_workers_with_object_storage(

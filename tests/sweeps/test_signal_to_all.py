@@ -38,9 +38,9 @@ def wait_until_paused(folder: Path, process: Started) -> None:
     ("command", "number", "more"),
     [
         ("work", signal.SIGUSR1, []),
-        pytest.param("train", signal.SIGINT, [], marks=pytest.mark.thorough),
-        pytest.param("sweep", signal.SIGTERM, [], marks=pytest.mark.thorough),
-        pytest.param("train", signal.SIGTERM, TWO_RANKS, marks=pytest.mark.thorough),
+        pytest.param("train", signal.SIGINT, [], marks=pytest.mark.release),
+        pytest.param("sweep", signal.SIGTERM, [], marks=pytest.mark.release),
+        pytest.param("train", signal.SIGTERM, TWO_RANKS, marks=pytest.mark.release),
     ],
 )
 def test_a_killed_subprocess_gives_no_reward(
@@ -81,7 +81,7 @@ def test_a_killed_subprocess_gives_no_reward(
     assert any(value for key, value in record.metric_lines()[3].metrics.items() if key.startswith("reward/"))
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_a_signal_to_the_trial_alone_restarts_it_in_a_new_process(
     tmp_path: Path,
     runs_dir: Path,

@@ -62,7 +62,7 @@ def method(step):
 """
 
 
-@pytest.mark.parametrize("command", ["sweep", pytest.param("work", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("command", ["sweep", pytest.param("work", marks=pytest.mark.release)])
 def test_no_step_runs_next_to_the_models_of_a_trunk(command, tmp_path, write_spec, minrl_process, second_long):
     (tmp_path / "census.py").write_text(COUNTS_ENGINES)
     step = "algorithm.step=census:method"
@@ -93,7 +93,7 @@ def method(step):
 @pytest.mark.parametrize(
     "settings",
     [
-        pytest.param([], id="full", marks=pytest.mark.thorough),
+        pytest.param([], id="full", marks=pytest.mark.release),
         pytest.param(["model.lora_rank=4", "engine.dtype=bfloat16"], id="lora"),
     ],
 )

@@ -43,7 +43,7 @@ def test_a_rehearsal_that_mixes_devices_fails(tmp_path: Path, monkeypatch: pytes
     assert "in compute_token_losses" in log
 
 
-@pytest.mark.parametrize("fault", ["zeroed", pytest.param("stale", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("fault", ["zeroed", pytest.param("stale", marks=pytest.mark.release)])
 def test_a_rehearsal_with_a_wrong_adapter_fails(fault: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """At this learning rate, the trial's own checks see nothing."""
     simulate_in_rehearsals(tmp_path, monkeypatch, f"import tests.simulated_gpu as gpu; gpu.break_adapters({fault!r})")

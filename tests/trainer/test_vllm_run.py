@@ -77,7 +77,7 @@ def undisturbed(tmp_path_factory: pytest.TempPathFactory, tiny_config: Compose, 
     return run(tiny_config(*SHORT, "rollout=vllm"), tmp_path_factory.mktemp("undisturbed") / "trial", bases_dir)
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.timeout(2400)  # Triton's interpreter samples each token of a whole run
 def test_a_run_learns_as_with_the_reference_sampler(learned: Mapping[str, TrialRecord]) -> None:
     late = {}
@@ -89,7 +89,7 @@ def test_a_run_learns_as_with_the_reference_sampler(learned: Mapping[str, TrialR
     assert all(keys.SYNC_LOGPROB_DIFF_MEAN not in metrics for _, metrics in numbers(learned["transformers"]))
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.deepspeed
 def test_a_run_with_vllm_and_deepspeed_begins_as_with_the_reference_engine(
     undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
@@ -134,7 +134,7 @@ def test_an_interrupted_trial_resumes_to_the_same_numbers(
     assert len(set(solved[:2])) == 2, "vLLM got the averaged weights"
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_importance_weights_of_two_equal_sides_change_next_to_nothing(
     undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
 ) -> None:
@@ -160,7 +160,7 @@ def test_stale_weights_in_vllm_stop_the_trial(tmp_path, tiny_config, bases_dir, 
     assert TrialRecord(tmp_path / "trial").status().state is LifecycleState.failed
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_a_trial_whose_weights_do_not_arrive_fails_with_one_line_and_resumes_once_they_do(
     undisturbed: TrialRecord,
     tmp_path: Path,

@@ -16,7 +16,7 @@ import scipy.stats
 from minrl.analysis.claims.catalogue import Claim
 from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.claims.decision import ClaimStatus, decide_claims
-from minrl.analysis.claims.evaluate import evaluate_claims
+from minrl.analysis.claims.evaluate import evaluate_claims, parse_inference_scope, select_claimed_evaluation
 from minrl.analysis.claims.sentences import describe_verdict, format_finding_interval, format_p_value
 from minrl.analysis.claims.verdicts import ClaimFinding, ClaimVerdict
 from minrl.analysis.compare.estimator import Doubt
@@ -380,3 +380,16 @@ def test_only_undecided_claims_ask_for_more_seeds(planted: Planted, positive: di
     runs = replace(planted(POSITIVE, seeds=[0, 1]), plan={"file": "ours.yaml", "variants": {}})
     assert "--add-seeds 2-" in judged(runs, only=4)[4].more_seeds
     assert positive[4].more_seeds is None
+
+
+def test_a_scope_is_one_of_the_known_ones() -> None:
+    assert [parse_inference_scope(about) for about in (None, "recipe")] == [None, InferenceScope.recipe]
+    with pytest.raises(ConfigError, match="neither"):
+        parse_inference_scope("seeds")
+
+
+def test_claims_without_planned_looks_keep_the_planned_evaluation(planted: Planted) -> None:
+    runs = planted(POSITIVE)
+    [selected], catalogue = select_claimed_evaluation([runs], CATALOGUE)
+    assert selected is runs
+    assert catalogue.evaluation is None

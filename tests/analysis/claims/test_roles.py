@@ -70,7 +70,7 @@ def test_the_study_for_a_gpu_has_the_claims_on_the_three_ablations() -> None:
     assert (gpu.gain, gpu.control) == (cpu.gain, cpu.control)
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize(("claims", "count"), [(None, 6), ("paper_small", 4)])
 def test_the_study_of_all_ablations_tests_every_claim(claims: str | None, count: int) -> None:
     study = Study([simulate_built_in_sweep("ablations_asdiv")])

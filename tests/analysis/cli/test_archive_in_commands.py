@@ -15,7 +15,7 @@ from minrl.sweeps.progress.imported import build_archive_trial_rows
 from tests.conftest import Minrl
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("command", "written", "expected"),
@@ -31,7 +31,7 @@ def test_the_included_study_opens(command: str, written: str, expected: str, min
     assert expected in (tmp_path / written).read_text()
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 def test_the_report_of_the_included_study_has_responses(minrl: Minrl, tmp_path: Path) -> None:
     assert minrl("report", "word_problems.zip", "--out", "page.html").returncode == 0

@@ -16,7 +16,7 @@ HEAVY |= {"scipy.optimize", "scipy.interpolate"}
 FOR_DRAWING = {"plotly.basedatatypes", "kaleido", "starlette"}
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("arguments", "unused"),
     [

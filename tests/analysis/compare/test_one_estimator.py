@@ -47,7 +47,7 @@ def in_points(cell: str) -> str:
 @pytest.mark.parametrize(
     "sweep",
     [
-        it if "word_problems" in it or "asdiv" in it else pytest.param(it, marks=pytest.mark.thorough)
+        it if "word_problems" in it or "asdiv" in it else pytest.param(it, marks=pytest.mark.release)
         for it in included()
     ],
 )

@@ -60,7 +60,7 @@ def places(content: Any, so_far: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
     return [so_far, *(way for key, value in inside for way in places(value, (*so_far, key)))]
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 def test_malformed_manifest_values_do_not_crash(members: dict[str, bytes], tmp_path: Path) -> None:
     manifest = json.loads(members[MANIFEST_FILE])

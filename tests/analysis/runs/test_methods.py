@@ -114,7 +114,7 @@ def test_the_lines_to_add_train_the_methods(tmp_path) -> None:
 @pytest.mark.parametrize(
     "name",
     [
-        pytest.param(name, marks=[] if "ablations" in name else [pytest.mark.thorough])
+        pytest.param(name, marks=[] if "ablations" in name else [pytest.mark.release])
         for name in list_sweep_claims_files()
     ],
 )

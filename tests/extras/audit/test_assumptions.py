@@ -7,8 +7,8 @@ from tests.extras.audit.audits import audit_change, audited
 pytestmark = pytest.mark.long
 
 
-def thorough(*values):
-    return pytest.param(*values, marks=pytest.mark.thorough)
+def for_release(*values):
+    return pytest.param(*values, marks=pytest.mark.release)
 
 
 @pytest.mark.parametrize(
@@ -16,12 +16,12 @@ def thorough(*values):
     [
         ({"sampler": "copy"}, "sound"),
         ({"sampler": "copy that is never updated"}, "stale"),
-        thorough({"sampler": "copy of every other step"}, "stale"),
-        thorough({"sampler": "without adapter", "lora": True}, "stale"),
-        thorough({"sampler": "copy with an old MLP"}, "other_weights"),
-        thorough({"sampler": "one batch ahead", "updates": 1}, "delayed"),
-        thorough({"sampler": "one batch ahead"}, "delayed"),
-        thorough({"sampler": "one batch ahead", "scores_at_sampling": True}, "sound"),
+        for_release({"sampler": "copy of every other step"}, "stale"),
+        for_release({"sampler": "without adapter", "lora": True}, "stale"),
+        for_release({"sampler": "copy with an old MLP"}, "other_weights"),
+        for_release({"sampler": "one batch ahead", "updates": 1}, "delayed"),
+        for_release({"sampler": "one batch ahead"}, "delayed"),
+        for_release({"sampler": "one batch ahead", "scores_at_sampling": True}, "sound"),
     ],
     ids=str,
 )
@@ -45,10 +45,10 @@ def test_a_sampler_that_the_probe_cannot_follow_is_listed():
     [
         ({"frozen": "embed", "fault": "reentrant checkpoint"}, "no_gradient", "q_proj"),
         ({"fault": "detached input of the MLP"}, "wrong_gradient", "o_proj"),
-        thorough({"no_gradient": "lm_head"}, "no_gradient", "lm_head"),
-        thorough({"no_gradient": "input_layernorm"}, "no_gradient", "input_layernorm"),
-        thorough({"no_gradient": "v_proj", "lora": True}, "no_gradient", "v_proj"),
-        thorough({"not_optimized": "up_proj"}, "not_optimized", "up_proj"),
+        for_release({"no_gradient": "lm_head"}, "no_gradient", "lm_head"),
+        for_release({"no_gradient": "input_layernorm"}, "no_gradient", "input_layernorm"),
+        for_release({"no_gradient": "v_proj", "lora": True}, "no_gradient", "v_proj"),
+        for_release({"not_optimized": "up_proj"}, "not_optimized", "up_proj"),
     ],
     ids=str,
 )
@@ -71,7 +71,7 @@ def test_frozen_layers_differ_from_a_stored_audit_but_not_from_a_preset(tmp_path
     assert audit_change({}, {"frozen": "embed"}, tmp_path).differences == ["frozen layers"]
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_a_policy_that_the_probe_cannot_move_shows_no_ratio_or_kl_term():
     audit = audited({"frozen": "_proj"})
 

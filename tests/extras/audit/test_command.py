@@ -61,6 +61,7 @@ def test_a_command_that_hangs_crashes_or_does_nothing_leaves_no_process(tmp_path
 @pytest.mark.parametrize(
     ("options", "cause"), [({"dtype": "bfloat16"}, "in float32"), ({"fault": "never updates"}, "no optimizer")]
 )
+@pytest.mark.release
 def test_a_trainer_that_cannot_be_audited_gets_advice_and_no_alarm(options, cause):
     with pytest.raises(ConfigError, match=cause):
         minrl.audit([sys.executable, LOOP, json.dumps(options)], "grpo")

@@ -62,7 +62,7 @@ def test_each_field_has_a_change():
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    "field", [name if name in IN_EACH_RUN else pytest.param(name, marks=pytest.mark.thorough) for name in CHANGES]
+    "field", [name if name in IN_EACH_RUN else pytest.param(name, marks=pytest.mark.release) for name in CHANGES]
 )
 def test_a_changed_field_differs_from_the_stored_audit(field, tmp_path):
     before, change, part = CHANGES[field]
@@ -76,7 +76,7 @@ def test_a_changed_field_differs_from_the_stored_audit(field, tmp_path):
 @pytest.mark.long
 @pytest.mark.parametrize(
     "options",
-    [DR_GRPO, *(pytest.param(options, marks=pytest.mark.thorough) for options in (ZEROED, OWN_AVERAGES, KL_REWARD))],
+    [DR_GRPO, *(pytest.param(options, marks=pytest.mark.release) for options in (ZEROED, OWN_AVERAGES, KL_REWARD))],
     ids=str,
 )
 def test_another_seed_matches_the_stored_audit(options, tmp_path):
@@ -86,7 +86,7 @@ def test_another_seed_matches_the_stored_audit(options, tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("before", "change", "topic"),
     [

@@ -87,6 +87,7 @@ def test_each_stage_explains_one_part():
     assert stages.locate_clip(fitted.factor, fitted.weight, policy)["positive high"] == pytest.approx((1.1, 1.3))
 
 
+@pytest.mark.release
 def test_the_search_combines_the_stages():
     best = FormulaSearch(build_evidence(WEIGHTS_TIMES_16)).find_fits()[0]
 

@@ -59,7 +59,7 @@ def evaluations(monkeypatch: pytest.MonkeyPatch, recorded_here: Path) -> list[st
     return done
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 @pytest.mark.usefixtures("recorded_here", "store_of_runs")
 @pytest.mark.parametrize("options", [(), ("--offline",)])

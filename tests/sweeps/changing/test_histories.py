@@ -177,6 +177,7 @@ def play_until_a_fault_shows(folder, monkeypatch, has_custom_trainer, edits):
 
 
 @both_trainers
+@pytest.mark.release
 def test_the_histories_notice_a_setting_that_is_taken_for_a_secret(tmp_path, monkeypatch, has_custom_trainer):
     def mask_by_name(value):
         if not isinstance(value, dict):
@@ -188,6 +189,7 @@ def test_the_histories_notice_a_setting_that_is_taken_for_a_secret(tmp_path, mon
     play_until_a_fault_shows(tmp_path, monkeypatch, has_custom_trainer, ["value"])
 
 
+@pytest.mark.release
 def test_the_histories_notice_a_record_without_ignored_data(tmp_path, monkeypatch):
     add_events = UsedFiles.add_events
 

@@ -100,6 +100,7 @@ def test_a_changed_study_equals_a_fresh_run(tmp_path, monkeypatch, seed):
     play(Study(tmp_path, monkeypatch), seed)
 
 
+@pytest.mark.release
 def test_the_sequences_notice_a_sweep_that_forgets_retired_trials(tmp_path, monkeypatch):
     monkeypatch.setattr("minrl.sweeps.planning.history.list_trial_folders", lambda folder: [])
 

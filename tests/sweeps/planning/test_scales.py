@@ -59,6 +59,7 @@ def test_three_ways_to_a_sweep_plan_the_same(scale, has_data, questions, tmp_pat
     assert others == [by_hand, by_hand]
 
 
+@pytest.mark.release
 def test_the_readmes_gpu_file_has_the_forecast_of_the_file_from_init(questions, tmp_path):
     readme = (ROOT / "README.md").read_text()
     content = yaml.safe_load(re.search(r"```yaml\n(.*?)```", readme, re.DOTALL)[1])

@@ -7,7 +7,7 @@ from minrl.sweeps.planning.ledger import TrialState
 from tests.sweeps.conftest import SECOND_LONG
 from tests.sweeps.slurm.cluster import start_cluster
 
-pytestmark = [pytest.mark.long, pytest.mark.thorough]
+pytestmark = [pytest.mark.long, pytest.mark.release]
 
 # Waits while the file "hold" exists.
 REWARD = """

@@ -171,7 +171,7 @@ def test_a_job_without_progress_is_not_requeued_for_ever(cluster):
     assert "higher --time" in cluster.minrl("logs", "small")
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_four_quarter_trials_share_one_job_and_resume_together_despite_sbatch_variables(cluster):
     write_sweep(cluster.folder, seeds=[0, 1, 2, 3], resources={"gpus": 0.25, "cpus": 1})
     cluster.environment |= {"SBATCH_NO_REQUEUE": "1", "SBATCH_ARRAY_INX": "1-5", "SBATCH_WAIT": "1"}
@@ -186,7 +186,7 @@ def test_four_quarter_trials_share_one_job_and_resume_together_despite_sbatch_va
     assert cluster.list_endings() == [REQUEUED, "COMPLETED"]
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_a_job_returns_a_filled_gpu_and_comes_back(cluster):
     (cluster.root / "used").write_text("23000")
     cluster.minrl(*SUBMIT)
@@ -196,7 +196,7 @@ def test_a_job_returns_a_filled_gpu_and_comes_back(cluster):
     finish(cluster)
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize("nodes", [1, 2])
 def test_status_shows_that_a_killed_job_runs_nothing(cluster, nodes):
     cluster.minrl(*SUBMIT, "--", f"--nodes={nodes}")

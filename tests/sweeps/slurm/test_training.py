@@ -121,7 +121,7 @@ def reach_time_limit(cluster, job, pauses_controller):
     cluster.wait_until(lambda: read_attempts(cluster).get(job, before) != before)
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize("pauses_controller", [False, True])
 def test_the_end_of_one_job_disturbs_no_other(pauses_controller):
     with start_cluster(MESSAGE_TIMEOUT="5") as cluster:

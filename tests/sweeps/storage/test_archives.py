@@ -53,7 +53,7 @@ def contents(archive, variant):
     ]
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_a_lost_sweep_continues_from_its_archive(run, write_spec, archive, trained_here):
     spec = write_spec(overrides=EVALUATED)
     assert "1 to run, 0 done, 1 done in other sweeps" in run("sweep", spec, "--reuse", archive, "--dry-run")
@@ -70,7 +70,7 @@ def test_a_lost_sweep_continues_from_its_archive(run, write_spec, archive, train
         pd.testing.assert_frame_equal(before, after)
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_only_trials_with_the_same_results_are_reused(run, write_spec, archive):
     sizes = ("evaluation.every=1", "evaluation.final_k=4", "evaluation.average_power=2")
     for other in ("optim.lr=0.01", "trainer.steps=6", *sizes):

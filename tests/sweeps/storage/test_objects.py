@@ -191,7 +191,7 @@ def test_excluded_files_are_not_synchronised(storage: Bucket, tmp_path: Path) ->
     assert storage.list_objects("t").keys() == {"y"}
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 def test_requests_are_retried_until_the_server_returns(
     store: Store, in_store: Bucket, monkeypatch: pytest.MonkeyPatch

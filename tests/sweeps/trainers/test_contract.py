@@ -497,7 +497,7 @@ def test_an_interrupted_evaluation_does_not_train_again(tmp_path):
     assert [file.name for file in (sweep.record.path / "results").iterdir()] == ["a.json"]
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_tune_chooses_a_value_of_the_command_for_each_variant(tmp_path, minrl_process):
     script = "log([1, 2], 0.9 - abs(float(sys.argv[3]) - float(sys.argv[4])))"
     variants = {"a": {"best": 0.2}, "b": {"best": 0.3}}
@@ -511,7 +511,7 @@ def test_tune_chooses_a_value_of_the_command_for_each_variant(tmp_path, minrl_pr
     assert "0.2 for a; 0.3 for b" in " ".join(minrl_process("compare", "s_tuned", "--against", "a")[1].split())
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_a_trial_resumes_from_object_storage(tmp_path, minrl_process):
     script = """
 first = not (out / "checkpoint").exists()

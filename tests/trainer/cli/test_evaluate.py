@@ -86,7 +86,7 @@ def test_as_json_stdout_holds_the_summary_and_nothing_else(minrl: Minrl, models:
     assert (refused.returncode, refused.stdout) == (2, "")
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 @pytest.mark.parametrize("when", ["importing", "sampling"])
 def test_ctrl_c_ends_at_once_in_one_line(

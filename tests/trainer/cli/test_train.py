@@ -88,7 +88,7 @@ def test_a_run_shows_its_steps_and_leaves_a_policy_that_can_be_evaluated(
     assert "average@2" in evaluated.stdout
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 def test_a_run_that_is_stopped_twice_goes_on_to_the_same_numbers(
     minrl: Minrl, minrl_process: Minrl, tmp_path: Path, environment: dict[str, str], quick: list[str]

@@ -26,7 +26,7 @@ cpp_extension.load("small", [sys.argv[1]])
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 @pytest.mark.both_environments
 @pytest.mark.skipif(shutil.which("g++") is None, reason="there is no compiler")

@@ -163,7 +163,7 @@ def trained(base: Path) -> Trained:
 @pytest.mark.parametrize(
     ("stage", "ranks"),
     [
-        pytest.param(stage, ranks, marks=[] if (stage, ranks) in ((2, 1), (3, 2)) else pytest.mark.thorough)
+        pytest.param(stage, ranks, marks=[] if (stage, ranks) in ((2, 1), (3, 2)) else pytest.mark.release)
         for stage in range(4)
         for ranks in (1, 2)
     ],
@@ -400,7 +400,7 @@ def wide(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, list[dict[str,
     return base, train(expected, CHUNKED_UPDATES), weights(expected)
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize("overrides", [(), ("engine.gradient_checkpointing=true",)], ids=["", "checkpointing"])
 def test_a_head_in_shards_is_called_equally_often_by_all_ranks(
     overrides: tuple[str, ...], wide: tuple[Path, list[dict[str, float]], dict[str, Tensor]]
@@ -413,7 +413,7 @@ def test_a_head_in_shards_is_called_equally_often_by_all_ranks(
         assert_close(weights(engine), expected)
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_the_last_ranks_shard_is_padded_and_its_padding_is_not_looked_at() -> None:
     whole = torch.arange(5.0)
     shards = [slice_padded_shard(whole, 3, rank) for rank in (0, 1)]
@@ -424,7 +424,7 @@ def test_the_last_ranks_shard_is_padded_and_its_padding_is_not_looked_at() -> No
     assert strip_shard_padding(torch.full((3,), math.nan), 5, 2).tolist() == []
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_states_are_those_of_the_torch_engine_in_both_directions(base: Path, trained: Trained) -> None:
     torch_engine = plain(base)
     train(torch_engine, range(3))
@@ -438,7 +438,7 @@ def test_states_are_those_of_the_torch_engine_in_both_directions(base: Path, tra
     assert_close(weights(torch_engine), trained[1])
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize(("stage", "ranks"), [(0, 1), (2, 2), (3, 1)])
 def test_the_same_ranks_and_stage_resume_to_the_same_bits(base: Path, stage: int, ranks: int, tmp_path: Path) -> None:
     with closing(deepspeed(base, stage, ranks)) as engine:
@@ -498,7 +498,7 @@ def test_bfloat16_weights_have_float32_masters(base: Path, stage: int) -> None:
     assert all(math.isfinite(value) for step in metrics for value in step.values())
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize(("stage", "offload"), [(2, "optimizer"), (3, "all")])
 def test_offloading_does_not_change_training(base: Path, trained: Trained, stage: int, offload: str) -> None:
     with closing(deepspeed(base, stage, 1, f"engine.offload={offload}")) as engine:
@@ -506,7 +506,7 @@ def test_offloading_does_not_change_training(base: Path, trained: Trained, stage
         assert_close(weights(engine), trained[1])
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_another_default_process_group_is_back_afterwards(base: Path) -> None:
     """As an inference engine in the same process leaves one."""
     store = dist.HashStore()

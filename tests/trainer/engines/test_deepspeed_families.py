@@ -17,7 +17,7 @@ pytestmark = [
     pytest.mark.skipif(find_spec("deepspeed") is None, reason="DeepSpeed is not installed"),
 ]
 CPU = torch.device("cpu")
-NAMES = [pytest.param(name, marks=() if name == "gemma4_moe" else pytest.mark.thorough) for name in FAMILIES]
+NAMES = [pytest.param(name, marks=() if name == "gemma4_moe" else pytest.mark.release) for name in FAMILIES]
 
 
 @pytest.mark.parametrize(("stage", "ranks", "lora_rank"), [(3, 2, 0), (2, 1, 4)])

@@ -50,7 +50,7 @@ def test_deepspeed_clips_by_the_configured_norm_unless_the_engine_does() -> None
     assert build_deepspeed_config(without, config.optim, bf16=True)["data_types"] == {"grad_accum_dtype": "fp32"}
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 def test_a_run_with_the_torch_engine_imports_no_deepspeed() -> None:
     code = "import sys, minrl.trainer.trial.run, minrl.trainer.trial.build; sys.exit('deepspeed' in sys.modules)"

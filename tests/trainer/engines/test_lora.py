@@ -108,7 +108,7 @@ def test_checkpointing_does_not_change_an_update(base: Path) -> None:
     assert train(engine, UPDATES)[-1] == pytest.approx(trained(base)[0][-1], rel=1e-4, abs=1e-6)
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.deepspeed
 @pytest.mark.skipif(find_spec("deepspeed") is None, reason="DeepSpeed is not installed")
 @pytest.mark.parametrize(("stage", "ranks"), [(0, 1), (1, 2), (2, 1), (3, 1), (3, 2)])
@@ -163,7 +163,7 @@ def test_in_bfloat16_the_saved_model_scores_as_the_engine_to_the_same_bits(base:
     assert not torch.equal(torch.cat(list(scores.logprobs)), torch.cat(list(scores.ref_logprobs)))
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.deepspeed
 @pytest.mark.skipif(find_spec("deepspeed") is None, reason="DeepSpeed is not installed")
 @pytest.mark.parametrize(("stage", "ranks", "recompute"), [(1, 1, False), (3, 2, True)])

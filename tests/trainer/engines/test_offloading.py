@@ -15,7 +15,7 @@ from minrl.trainer.trial.forecast.memory import estimate_memory
 from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 from tests.trainer.engines.test_deepspeed import ROLLOUTS, SHAPE, config, deepspeed, minis
 
-pytestmark = [pytest.mark.deepspeed, pytest.mark.thorough]
+pytestmark = [pytest.mark.deepspeed, pytest.mark.release]
 
 OFFLOADED = [(1, "optimizer"), (2, "optimizer"), (3, "optimizer"), (3, "all")]
 MANY_PASSES = ("engine.dtype=bfloat16", "engine.micro_batch_tokens=24", "optim.grad_clip=1e9")

@@ -26,6 +26,8 @@ from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.collate import TokenBatch
 
+pytestmark = pytest.mark.both_environments
+
 MAX_LENGTH = 12
 LR = 1e-4  # Adam divides by the gradient's size: rounding of a tiny gradient comes back as a part of the rate
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=2, num_heads=2)

@@ -9,6 +9,8 @@ import torch
 from minrl.trainer.models import cpu_kernels
 from minrl.trainer.models.cpu_kernels import _has_bfloat16_kernels, use_fast_cpu_kernels
 
+pytestmark = pytest.mark.both_environments
+
 
 @pytest.mark.skipif(_has_bfloat16_kernels(), reason="this processor keeps PyTorch's own kernels")
 @pytest.mark.parametrize(

@@ -7,8 +7,6 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.models.build import build_character_tokenizer
 from minrl.trainer.models.eos_tokens import decode_response, get_eos_token_ids
 
-pytestmark = pytest.mark.both_environments
-
 EOS = 1  # of the character tokenizer
 
 

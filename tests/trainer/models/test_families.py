@@ -115,6 +115,6 @@ def test_a_configuration_of_transformers_5_gets_the_key_that_4_reads(base):
 @pytest.mark.parametrize("family", ["gemma3", "qwen3_5"])
 def test_vllm_is_rejected_before_training_and_the_advice_is_accepted(base):
     given = ["scale=one_gpu", f"model.path={base}", "task=arithmetic"]
-    with pytest.raises(ConfigError, match=r"rollout=transformers and rollout\.sleep=false"):
+    with pytest.raises(ConfigError, match=r"set rollout=transformers$"):
         check_vllm_supports_model(compose(given))
-    check_vllm_supports_model(compose([*given, "rollout=transformers", "rollout.sleep=false"]))
+    check_vllm_supports_model(compose([*given, "rollout=transformers"]))

@@ -29,7 +29,7 @@ def test_the_updates_are_those_of_the_plain_operations(setting, tiny_config, bas
     assert 0 < (found - expected).norm() <= 1e-4 * expected.norm()
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.deepspeed
 def test_fused_kernels_work_with_sharded_weights(tiny_config, base):
     _, expected = two_steps(tiny_config(*TWO_RANKS), base)

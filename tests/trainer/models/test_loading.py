@@ -9,11 +9,8 @@ import torch
 import transformers
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.models.loading import inspect_model, load_checked_model, load_hf_config
-from minrl.trainer.sampling.vllm_limits import count_weight_bytes
+from minrl.trainer.models.loading import build_meta_model, inspect_model, load_checked_model, load_hf_config
 from tests.small_model import write_model
-
-pytestmark = pytest.mark.both_environments
 
 
 @pytest.mark.parametrize(("variables", "expected"), [({}, "NO"), ({"USE_HUB_KERNELS": "YES"}, "YES")])
@@ -33,7 +30,7 @@ def test_a_models_files_cannot_ask_for_a_kernel(tmp_path, monkeypatch):
     model = load_checked_model(tmp_path, torch.float32)
     assert not model.use_kernels
     assert model.config._attn_implementation == "sdpa"
-    assert count_weight_bytes(load_hf_config(tmp_path), torch.float32) > 0
+    assert not build_meta_model(load_hf_config(tmp_path)).use_kernels
 
 
 def test_a_model_can_be_inspected_while_kernels_are_on(tmp_path, monkeypatch):

@@ -15,6 +15,8 @@ from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.collate import TokenBatch, collate_rollouts
 from minrl.trainer.models.logprobs import compute_logprobs_no_grad, logprobs_and_entropies, scatter_to_padded_rows
 
+pytestmark = pytest.mark.both_environments
+
 CPU = torch.device("cpu")
 CHUNKS = [1, 7, 100_000]
 

@@ -15,8 +15,6 @@ from minrl.trainer.models.prompts import (
     render_prompt_frame,
 )
 
-pytestmark = pytest.mark.both_environments
-
 TEMPLATE = (
     "{% for message in messages %}[{{ message.role }}]{{ message.content }}{% endfor %}"
     "{% if add_generation_prompt %}[assistant]{% endif %}"

@@ -16,8 +16,6 @@ from minrl.trainer.sampling.native_sampler import NativeSampler
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 from tests.small_model import write_model
 
-pytestmark = pytest.mark.both_environments
-
 
 def change(file, **values):
     file.write_text(json.dumps(json.loads(file.read_text()) | values))

@@ -33,7 +33,6 @@ from minrl.trainer.trial.forecast.shapes import read_decoder_shape
 from minrl.trainer.trial.preflight import check_vllm_supports_model
 from tests.model_families import FAMILIES, load_as_user, load_declared_class, logprob_gap, update_once, write_family
 
-pytestmark = pytest.mark.both_environments
 CPU = torch.device("cpu")
 
 

@@ -22,8 +22,6 @@ from minrl.trainer.models.generation_defaults import save_template_defaults
 from minrl.trainer.models.saving import copy_base_model_files, save_model
 from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 
-pytestmark = pytest.mark.both_environments
-
 # As an instruction model has it: two ends, and settings for users that no sample of a training may take.
 GENERATION = {"eos_token_id": [1, 40], "pad_token_id": 1, "do_sample": True, "temperature": 0.6, "top_k": 1}
 SHAPE = ModelConfig(hidden_size=16, intermediate_size=16, num_layers=1, num_heads=1)
@@ -117,7 +115,7 @@ assert find_spec("deepspeed")
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 @pytest.mark.skipif(find_spec("deepspeed") is None, reason="DeepSpeed is not installed")
 def test_saving_a_model_loads_no_deepspeed_and_leaves_it_to_be_found(tmp_path: Path) -> None:

@@ -26,6 +26,8 @@ from minrl.trainer.models.varlen_attention import VARLEN_ATTENTION, defer_mask, 
 from tests.flash_kernel_on_cpu import flash_kernel_on_cpu
 from tests.model_families import EXPERTS, FAMILIES, SLIDING, TEXT
 
+pytestmark = pytest.mark.both_environments
+
 CPU, CUDA = torch.device("cpu"), torch.device("cuda")
 LATENT = {"q_lora_rank": 16, "kv_lora_rank": 16, "qk_rope_head_dim": 8, "qk_nope_head_dim": 16, "v_head_dim": 16}
 MODELS = {name: (family.architecture, family.config) for name, family in FAMILIES.items()} | {

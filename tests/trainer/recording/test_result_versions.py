@@ -15,6 +15,8 @@ from minrl.records.directory import TrialIdentity, TrialRecord
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.trainer.trial.run import run_trial
 
+pytestmark = pytest.mark.both_environments
+
 RECORDED = Path(__file__).with_name("recorded_steps.json")
 RECORD = "`RECORD_STEPS=1 pytest tests/trainer/recording/test_result_versions.py`"
 PRESETS = ("grpo", "raftpp", "reinforce_rej", "dapo")

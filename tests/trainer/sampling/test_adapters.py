@@ -166,7 +166,7 @@ def test_the_rehearsal_finds_a_wrong_adapter_in_vllm_after_a_sleep(fault, tmp_pa
 
 
 @pytest.mark.vllm
-@pytest.mark.parametrize("architecture", ["qwen2", pytest.param("llama", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("architecture", ["qwen2", pytest.param("llama", marks=pytest.mark.release)])
 def test_vllm_compiles_its_model_with_the_adapters_but_not_the_trainers(architecture, tmp_path, monkeypatch):
     """For these families, both use the same class of transformers, which vLLM changes."""
     monkeypatch.setitem(vllm_on_cpu.CPU_OPTIONS, "enforce_eager", False)

@@ -83,7 +83,7 @@ def run(alone: list[list[Rollout]], start: Callable[[int], Run]) -> Iterator[Run
     two.generator.close()
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_two_ranks_draw_what_one_draws(alone: list[list[Rollout]], run: Run) -> None:
     for seed, expected in enumerate(alone):
         found = run.sampled(seed)
@@ -93,7 +93,7 @@ def test_two_ranks_draw_what_one_draws(alone: list[list[Rollout]], run: Run) -> 
     assert [len(group) for group in run.generator.sample(PROBLEMS[:1], 3, seed=0)] == [3], "a rank without a problem"
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_a_prompt_that_is_too_long_for_another_rank_is_named_and_the_run_continues(run: Run) -> None:
     long = Problem("long", "1" * 41, "", "set", "level")
     with pytest.raises(ConfigError, match="problem long, has 41 tokens"):
@@ -101,7 +101,7 @@ def test_a_prompt_that_is_too_long_for_another_rank_is_named_and_the_run_continu
     assert len(run.sampled(0)) == 14
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_after_every_update_each_rank_samples_from_the_new_weights(run: Run) -> None:
     """The canary compares all samples; those of rank 1 are the odd problems'."""
     progress = TrialProgress()

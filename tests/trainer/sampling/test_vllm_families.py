@@ -19,7 +19,7 @@ from tests.trainer.sampling.test_adapters import CPU, distance, sample
 
 pytestmark = pytest.mark.vllm
 SAMPLED = [
-    pytest.param(name, marks=() if family.has_experts else pytest.mark.thorough)
+    pytest.param(name, marks=() if family.has_experts else pytest.mark.release)
     for name, family in FAMILIES.items()
     if family.vllm
 ]
@@ -82,7 +82,7 @@ def test_vllm_takes_the_settings_of_training_as_its_defaults(tmp_path):
         assert config.try_get_generation_config()["eos_token_id"] == [1, 9]
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_vllm_serves_a_saved_adapter_with_its_own_lora(tmp_path, monkeypatch):
     policy, base, tokens = save_trained_policy("qwen3", tmp_path), tmp_path / "base", [5, 6, 7]
     start = vllm_engine._start_vllm

@@ -54,7 +54,7 @@ def base(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return written_base(tmp_path_factory.mktemp("base"), SHAPE)
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_a_process_starts_one_engine_after_another_and_stays_as_it_was(base: Path) -> None:
     threads = torch.get_num_threads()
     drawn = []
@@ -78,7 +78,7 @@ dist.destroy_process_group()  # its threads must not outlive the interpreter
 """
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_the_groups_of_an_engine_with_two_ranks_stay_as_they_are(base: Path) -> None:
     """Only rank 0 has a generator; weights are made by a collective, as those that are sharded over ranks are."""
     store = dist.TCPStore("127.0.0.1", 0, is_master=True, wait_for_workers=False)
@@ -110,7 +110,7 @@ def ranks_there() -> int:
     return int(number)
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_log_probabilities_have_the_temperature_of_the_samples(base: Path) -> None:
     generator = started(base, replace(ROLLOUT, temperature=0.6))
     policy, reference = (load_policy(base, torch.float32) for _ in range(2))
@@ -127,7 +127,7 @@ def test_log_probabilities_have_the_temperature_of_the_samples(base: Path) -> No
         generator.close()
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_llama_weights_are_synced_too(tmp_path: Path) -> None:
     base = written_base(tmp_path, replace(SHAPE, architecture=Architecture.llama))
     generator, engine, progress = started(base), engine_of(base), TrialProgress()

@@ -128,7 +128,7 @@ def pair(base: Path, shared: VllmSampler) -> Pair:
 # --- samples ----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_responses_end_with_one_of_the_models_ends_or_at_the_maximal_length(pair: Pair, base: Path) -> None:
     """All ends but one are ordinary characters, which nothing but the model's generation settings makes ends."""
     ends, rollouts = ends_in(base), pair.sampled(0, PROBLEMS, 8)
@@ -144,7 +144,7 @@ def test_responses_end_with_one_of_the_models_ends_or_at_the_maximal_length(pair
             assert len(rollout.response_ids) == ROLLOUT.max_response_length
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_vllm_the_embedded_sampler_and_transformers_itself_stop_at_the_same_tokens(pair: Pair, base: Path) -> None:
     """With logits a thousand times as large there is but one response to draw, and all three say it."""
     policy = load_policy(base, torch.float32)
@@ -184,7 +184,7 @@ def test_the_same_seed_draws_the_same_samples_and_another_seed_others(pair: Pair
     assert pair.sampled(5) == pair.sampled(5) != pair.sampled(6)
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_what_is_drawn_for_a_problem_does_not_depend_on_the_batch(pair: Pair) -> None:
     whole = pair.generator.sample(PROBLEMS, 4, seed=9)
     alone = pair.generator.sample([PROBLEMS[11], PROBLEMS[3]], 2, seed=9)
@@ -193,7 +193,7 @@ def test_what_is_drawn_for_a_problem_does_not_depend_on_the_batch(pair: Pair) ->
     assert len({tuple(rollout.response_ids) for rollout in whole[3]}) > 1, "the samples of a group differ"
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_samples_come_from_the_policy_itself(pair: Pair) -> None:
     """On average a token drawn from pi has log-probability minus pi's entropy; not so under a top-p or a penalty."""
     rollouts = pair.sampled(0, PROBLEMS, 32)
@@ -261,7 +261,7 @@ def test_sampler_and_engine_agree_after_each_weight_sync(pair: Pair) -> None:
     assert progress.sync_floor < 1e-5
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_adapters_are_synced_merged(shared: VllmSampler, base: Path) -> None:
     pytest.importorskip("peft")
     policy, progress = load_policy(base, torch.float32), TrialProgress()

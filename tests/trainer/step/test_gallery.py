@@ -241,7 +241,7 @@ def test_sgd_moves_each_weight_against_its_gradient(opened, base):
     assert (expected - torch.cat([each.logprobs for each in flat(groups)])).abs().max() > 1e-2
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 @pytest.mark.parametrize("name", [name for name in VARIANTS if name != "grpo"])
 def test_a_method_resumes_to_the_same_bytes(name, tiny_config, bases_dir, tmp_path, monkeypatch):

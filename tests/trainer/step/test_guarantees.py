@@ -121,7 +121,7 @@ def test_a_stateful_method_with_a_teacher_runs_on_two_ranks_and_resumes(
         assert dict(numbers(whole))[step][key] == pytest.approx(alone[step][key], rel=1e-2)
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.vllm
 def test_a_stateful_method_with_a_teacher_runs_with_vllm_and_resumes(module, tiny_config, bases_dir, tmp_path):
     module("everything", EVERYTHING)

@@ -37,7 +37,7 @@ SHARDED = ("engine=deepspeed", "engine.ranks=2", "engine.zero_stage=3")
 SLOW = [
     pytest.mark.deepspeed,
     pytest.mark.long,
-    pytest.mark.thorough,
+    pytest.mark.release,
     pytest.mark.skipif(find_spec("deepspeed") is None, reason="DeepSpeed is not installed"),
 ]
 ACCURACY = "base_final/all/average_at_8"

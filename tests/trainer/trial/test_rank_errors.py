@@ -97,7 +97,7 @@ def assert_failed_with_advice(folder: Path, rank: int) -> None:
 @pytest.mark.parametrize(
     ("phase", "rank"),
     [
-        pytest.param(phase, rank, marks=[] if (phase, rank) in IN_CI else pytest.mark.thorough)
+        pytest.param(phase, rank, marks=[] if (phase, rank) in IN_CI else pytest.mark.release)
         for phase in FAULTS
         for rank in (0, 1)
     ],
@@ -138,7 +138,7 @@ def run_stuck_rank_0(config: TrialConfig, folder: Path, bases_dir: Path) -> None
     list(start_trial(config, folder, bases_dir, ForkedLauncher(partial(run_other_rank, folder, "updating"))))
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_a_rank_0_that_nothing_wakes_records_the_error_and_exits(
     tmp_path: Path, tiny_config: Callable[..., TrialConfig], bases_dir: Path
 ) -> None:

@@ -90,7 +90,7 @@ def reinforce_at_rest(
     return shared(run(tiny_config(*AT_REST), tmp_path_factory.mktemp("rest") / "trial", bases_dir))
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize(
     "preset", [pytest.param(name, marks=[pytest.mark.long] * (name != "grpo")) for name in list_presets("algorithm")]
 )

@@ -67,7 +67,7 @@ def made_up(rng: random.Random, depth: int) -> str:
     return rng.choice(forms)()
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 def test_the_fast_parser_never_disagrees_with_latex2sympy() -> None:
     rng = random.Random(0)

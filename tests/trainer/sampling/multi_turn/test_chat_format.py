@@ -16,8 +16,6 @@ from minrl.trainer.sampling.multi_turn.tool_call_parsing import KNOWN_TEMPLATES,
 from minrl.trainer.tasks.calculator import add
 from tests.trainer.sampling.multi_turn.conftest import PROBLEM, Scripted
 
-pytestmark = pytest.mark.both_environments
-
 CALCULATOR = SimpleNamespace(tools=[add])
 AGAIN = SimpleNamespace(reply=lambda problem, episode: "Sure?" if len(episode.turns) < 3 else None)
 CALLS = {

@@ -110,7 +110,7 @@ def test_a_form_that_cannot_hold_the_answers_is_rejected() -> None:
         task.heldout()
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_problems_do_not_depend_on_the_hash_seed(tmp_path: Path) -> None:
     """Two datasets that iterate over sets of texts."""
     said = []

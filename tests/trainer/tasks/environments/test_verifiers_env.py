@@ -50,7 +50,7 @@ def addition(lab: None) -> Iterator[VerifiersTask]:
     task.close()
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 @needs_verifiers
 def test_rows_become_problems_of_a_chat(addition: VerifiersTask) -> None:
@@ -67,7 +67,7 @@ def test_rows_become_problems_of_a_chat(addition: VerifiersTask) -> None:
     assert len({problem.id for problem in (*train, *heldout)}) == 25
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 @needs_verifiers
 def test_the_problems_are_the_same_in_processes_of_other_hash_seeds(

@@ -55,7 +55,7 @@ REFUSED = [
 ]
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.parametrize(("name", "why"), REFUSED, ids=[name.partition(":")[2] for name, _ in REFUSED])
 def test_an_unsupported_environment_is_rejected_with_a_reason(name: str, why: str) -> None:
     assert why in said(name)

@@ -80,7 +80,7 @@ def test_halves_of_a_batch_are_all_of_it_with_the_longer_rows_first() -> None:
     assert _split_by_length(batch[:1]) == [[0]]
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.long
 def test_a_toy_of_the_preset_can_do_sums_and_answers_at_once_in_half_of_them(tmp_path: Path) -> None:
     """So that groups are mixed, and to write sums out is worth finding; after half the steps that were once needed."""

@@ -126,7 +126,7 @@ def measure_first_pass(config, rollouts):
 
 QUICK = [("llama", "long", 16, 32, False), ("qwen2", "short", 4, 0, True), ("qwen3", "long", 8, 0, False)]
 GRID = [
-    pytest.param(*values, marks=() if values in QUICK else pytest.mark.thorough)
+    pytest.param(*values, marks=() if values in QUICK else pytest.mark.release)
     for values in itertools.product(FAMILIES, LENGTHS, (4, 8, 16), (0, 32), (False, True))
 ]
 

@@ -127,11 +127,11 @@ def trace_and_forecast(config, prompt_length, n):
     return traced, forecast
 
 
-def thorough(*values):
-    return [pytest.param(value, marks=pytest.mark.thorough) for value in values]
+def for_release(*values):
+    return [pytest.param(value, marks=pytest.mark.release) for value in values]
 
 
-@pytest.mark.parametrize("settings", thorough("scale=paper_qwen_1_5b", "scale=paper_qwen_7b model.lora_rank=32"))
+@pytest.mark.parametrize("settings", for_release("scale=paper_qwen_1_5b", "scale=paper_qwen_7b model.lora_rank=32"))
 def test_the_forecast_is_at_most_a_seventh_above_the_trace(settings):
     """With the scale's own recomputation. Otherwise the forecast would be for the one that a trial chooses."""
     config = compose([*settings.split(), "engine.fit_to_gpu=false"])
@@ -140,7 +140,7 @@ def test_the_forecast_is_at_most_a_seventh_above_the_trace(settings):
 
 
 @pytest.mark.parametrize(
-    "scale", ["paper_small", *thorough("one_gpu", "paper_qwen_1_5b", "paper_llama_3b", "paper_qwen_7b")]
+    "scale", ["paper_small", *for_release("one_gpu", "paper_qwen_1_5b", "paper_llama_3b", "paper_qwen_7b")]
 )
 def test_the_forecast_holds_with_the_recomputation_that_a_trial_chooses(scale):
     """Short prompts leave the most room for logits. With long ones, attention has the most copies."""
@@ -149,7 +149,7 @@ def test_the_forecast_holds_with_the_recomputation_that_a_trial_chooses(scale):
     assert traced <= forecast <= 8 / 7 * traced
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 def test_the_forecast_holds_with_long_prompts_and_short_responses():
     """Most of attention's rows are then copies. With recomputation, their gradients are a large part of the peak."""
     settings = ["model.lora_rank=32", "rollout.n=16", "engine.fit_to_gpu=false", "engine.dtype=bfloat16"]

@@ -185,8 +185,8 @@ def test_a_wrong_gradient_is_rejected(base, tmp_path, monkeypatch, plant, settin
     [
         (2, "engine.dtype=bfloat16"),
         (3, f"engine.dtype=bfloat16 {LORA}"),
-        pytest.param(0, "", marks=pytest.mark.thorough),
-        pytest.param(1, "engine.dtype=bfloat16", marks=pytest.mark.thorough),
+        pytest.param(0, "", marks=pytest.mark.release),
+        pytest.param(1, "engine.dtype=bfloat16", marks=pytest.mark.release),
     ],
 )
 def test_two_ranks_pass_unless_one_loses_its_first_micro_batch(base, tmp_path, monkeypatch, stage, settings):
