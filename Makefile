@@ -147,9 +147,10 @@ test-release: ## All that CI leaves out and that needs no GPU (hours)
 release-on-cpu: $(DEVELOP) environments
 	$(PYTEST) -n 2 $(BY_FILE) --timeout 1200 -m "release and not (vllm or $(ELSEWHERE))"
 
-release-with-vllm: install-gpu
+release-with-vllm: install-gpu ## The part of test-release for GPU_VENV: its tests with vLLM, and the trainer's core
 	$(ADD_GPU_TEST_TOOLS)
-	$(PYTEST) -n 2 $(BY_FILE) --timeout 1200 -m "release and vllm and not ($(ELSEWHERE))"
+	$(PYTEST) -n 2 $(BY_FILE) --timeout 1200 -m "release and (vllm or both_environments) and not ($(ELSEWHERE))"
+	$(PYTEST) -n 2 $(BY_FILE) -m "core and not both_environments" tests/trainer
 
 test-package: ## Build both wheels, install them, and use them without this folder
 	$(call CREATE_ENVIRONMENT,$(AWKWARD_VENV))

@@ -48,9 +48,12 @@ def by_us(*overrides: str) -> str:
     return json.dumps(config_to_dict(compose(overrides)))
 
 
-@pytest.mark.release
 @pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=[pytest.mark.long] * (name != "quickstart")) for name in list_built_in_sweeps()]
+    "name",
+    [
+        pytest.param(name, marks=[] if name == "quickstart" else [pytest.mark.long, pytest.mark.release])
+        for name in list_built_in_sweeps()
+    ],
 )
 def test_built_in_variants_compose_as_with_hydra(name: str) -> None:
     spec = load_spec(find_sweep_file(name))

@@ -15,9 +15,7 @@ from tools.documented.__main__ import (
     ROOT,
     list_console_pages,
     list_reference_pages,
-    list_result_pages,
     refresh_references,
-    refresh_result_tables,
 )
 
 EXAMPLE_SWEEPS = [file for file in sorted(ROOT.glob("examples/*/*.yaml")) if "\nvariants:" in file.read_text()]
@@ -38,13 +36,6 @@ def test_references_are_up_to_date(page: Path) -> None:
 @pytest.mark.parametrize("page", [*filter(is_study, list_reference_pages())], ids=lambda page: page.stem)
 def test_generated_tables_of_studies_are_up_to_date(page: Path) -> None:
     assert refresh_references(page.read_text()) == page.read_text(), "run `make docs`"
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("page", list_result_pages(), ids=lambda page: page.stem)
-def test_tables_are_what_their_commands_print(page: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(ROOT)
-    assert refresh_result_tables(page.read_text()) == page.read_text(), "run `make docs`"
 
 
 @pytest.mark.long

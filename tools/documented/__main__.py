@@ -1,24 +1,17 @@
-"""Rewrites what docs/ generate: references from the code's own texts, and tables that commands print.
+"""Rewrites what docs/ generate: references from the code's own texts, and what commands print.
 
 `make docs` runs it. A test fails while a page differs from what this would write.
 
 - ``<!-- generated: NAME -->`` begins what `REFERENCES` writes under that name.
 - ``<!-- file: PATH -->`` precedes a code block with the content of that file.
-- A table stands under the `minrl compare` command that prints it.
 - A ``console`` block has commands with their output (`sessions`). `make guides` also runs those that train.
 """
 
 import argparse
-import contextlib
-import io
 import re
-import shlex
-import sys
 from collections.abc import Callable
-from itertools import dropwhile, takewhile
 from pathlib import Path
 
-import minrl
 from benchmarks import ablations_asdiv
 from tools.documented import (
     algorithms,
@@ -58,7 +51,6 @@ REFERENCES: dict[str, Callable[[], str]] = {
 }
 _REFERENCE = re.compile(r"(<!-- generated: ([\w -]+) -->\n).*?(<!-- end -->)", re.DOTALL)
 _FILE = re.compile(r"(<!-- file: (\S+) -->\n```\w*\n).*?(```)", re.DOTALL)
-_TABLE = re.compile(r"(```bash\n(minrl compare .* --markdown)\n```\n\n)(?:\|.*\n)*\n?")
 
 
 def find_pages_matching(*patterns: re.Pattern[str]) -> list[Path]:
@@ -73,11 +65,6 @@ def refresh_references(text: str) -> str:
     return _REFERENCE.sub(lambda match: f"{match[1]}\n{REFERENCES[match[2]]().strip()}\n\n{match[3]}", text)
 
 
-def refresh_result_tables(text: str) -> str:
-    """The text of a page with what its commands print, from the project's root."""
-    return _TABLE.sub(lambda match: f"{match[1]}{_capture_first_table(match[2])}\n", text)
-
-
 def list_reference_pages() -> list[Path]:
     return find_pages_matching(_REFERENCE, _FILE)
 
@@ -86,33 +73,9 @@ def list_console_pages() -> list[Path]:
     return find_pages_matching(sessions.CONSOLE_BLOCK)
 
 
-def list_result_pages() -> list[Path]:
-    return find_pages_matching(_TABLE)
-
-
-def _capture_first_table(command: str) -> str:
-    """Runs the command, and returns the first Markdown table that it prints."""
-    lines = dropwhile(lambda line: not line.startswith("|"), _capture_output(command).splitlines())
-    return "".join(f"{line}\n" for line in takewhile(lambda line: line.startswith("|"), lines))
-
-
-def _capture_output(command: str) -> str:
-    output = io.StringIO()
-    original_argv, sys.argv = sys.argv, shlex.split(command)
-    try:
-        with contextlib.redirect_stdout(output):
-            minrl.main()
-    except SystemExit as error:
-        if error.code:  # or a page would lose its table
-            raise RuntimeError(f"{command} failed") from None
-    finally:
-        sys.argv = original_argv
-    return output.getvalue()
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--references", action="store_true", help="leave out tables and outputs, which take a minute")
+    parser.add_argument("--references", action="store_true", help="leave out the outputs, which take a minute")
     parser.add_argument("--guides", nargs="*", type=Path, metavar="PAGE", help="run all commands of these or all pages")
     options = parser.parse_args()
     if options.guides is not None:
@@ -122,8 +85,6 @@ def main() -> None:
     for page in list_reference_pages():
         page.write_text(refresh_references(page.read_text()))
     if not options.references:
-        for page in list_result_pages():
-            page.write_text(refresh_result_tables(page.read_text()))
         for page in list_console_pages():
             page.write_text(sessions.refresh_console_outputs(page.read_text()))
 

@@ -110,7 +110,6 @@ def ranks_there() -> int:
     return int(number)
 
 
-@pytest.mark.release
 def test_log_probabilities_have_the_temperature_of_the_samples(base: Path) -> None:
     generator = started(base, replace(ROLLOUT, temperature=0.6))
     policy, reference = (load_policy(base, torch.float32) for _ in range(2))

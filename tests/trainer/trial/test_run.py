@@ -90,9 +90,12 @@ def reinforce_at_rest(
     return shared(run(tiny_config(*AT_REST), tmp_path_factory.mktemp("rest") / "trial", bases_dir))
 
 
-@pytest.mark.release
 @pytest.mark.parametrize(
-    "preset", [pytest.param(name, marks=[pytest.mark.long] * (name != "grpo")) for name in list_presets("algorithm")]
+    "preset",
+    [
+        pytest.param(name, marks=[] if name == "grpo" else [pytest.mark.long, pytest.mark.release])
+        for name in list_presets("algorithm")
+    ],
 )
 def test_with_learning_rate_zero_every_preset_measures_the_same(
     preset: str,
