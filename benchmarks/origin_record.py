@@ -1,65 +1,64 @@
-"""Measures what the record of its origin costs a custom trainer's trial.
+"""Measures what the record of its origin costs a custom trainer's trial, before and after its command together.
 
-    python -m benchmarks.origin_record PROJECT
+    python -m benchmarks.origin_record
 
-The commands run in a copy of the folder PROJECT: without a record, watched, and with a record of the whole project.
+Each project is generated in a temporary folder. Its large files are sparse, so they take no space.
 """
 
 import os
-import shutil
-import sys
+import subprocess
 import tempfile
 import time
-from contextlib import nullcontext
 from pathlib import Path
 from statistics import median
 
 from minrl.config import TrialConfig
 from minrl.config.schema import ProgramConfig
 from minrl.records.directory import ORIGIN_FILE, TrialIdentity, TrialRecord
-from minrl.sweeps.trainers.custom.command_origin import WATCH_VARIABLE, CommandOrigin
-from minrl.sweeps.trainers.custom.process import start_guarded_command
+from minrl.sweeps.trainers.custom.command_origin import CommandOrigin
 
 REPEATS = 3
-OPENS = 50_000
-COMMANDS = {
-    "nothing": "true",
-    "import PyTorch and transformers": f"{sys.executable} -c 'import torch, transformers'",
-    "read the project's Python files": "find . -name '*.py' -exec cat -- {} + > /dev/null",
-    f"open one file {OPENS:,} times": f"{sys.executable} -c 'for _ in range({OPENS}): open(\"/etc/passwd\").close()'",
+SCRIPT = "import torch, transformers\nfrom lab.part0 import file0\nSHARDS, SAMPLES = 'shards', 'samples'\n"
+MODULE = "def score(text):\n    return len(text)  # for now\n" * 50
+# The numbers of Python files, of small data files, and of shards with 2 GB.
+PROJECTS = {
+    "100 Python files": (100, 0, 0),
+    "10,000 Python files": (10_000, 0, 0),
+    "the same, 90,000 small data files, and 200 GB": (10_000, 90_000, 100),
 }
 
 
-def measure_command(command: str, project: Path, is_watched: bool | None) -> tuple[float, int]:
-    """The seconds with the command's own, and the bytes of the record. is_watched: None for no record."""
-    os.environ[WATCH_VARIABLE] = str(int(bool(is_watched)))
-    config = TrialConfig(program=ProgramConfig(command="true", folder=str(project)))
+def write_project(project: Path, num_modules: int, num_samples: int, num_shards: int) -> None:
+    files = {f"lab/part{index // 100}/file{index % 100}.py": MODULE for index in range(num_modules)}
+    files |= {f"samples/{index // 500}/{index}.json": "{}" for index in range(num_samples)}
+    files |= {f"shards/{index}.bin": "" for index in range(num_shards)}
+    for name, text in (files | {"train.py": SCRIPT, ".gitignore": "samples\nshards"}).items():
+        (project / name).parent.mkdir(parents=True, exist_ok=True)
+        (project / name).write_text(text)
+    for shard in project.glob("shards/*"):
+        os.truncate(shard, 2 * 10**9)
+    for arguments in (["init"], ["add", "."]):
+        subprocess.run(["git", *arguments], cwd=project, check=True, capture_output=True)
+
+
+def measure_record(project: Path) -> tuple[float, int]:
+    """The seconds, and the bytes of the record."""
+    config = TrialConfig(program=ProgramConfig(command="python train.py", folder=str(project)))
     record = TrialRecord(Path(tempfile.mkdtemp(dir=project.parent)))
     record.create(config, TrialIdentity("sweep", "variant", 0, "id"), {})
     started_at = time.perf_counter()
-    with (
-        nullcontext() if is_watched is None else CommandOrigin(config, record, "true", step=0) as origin,
-        start_guarded_command(
-            command, record.path / "lock", project, os.environ, report=origin.report if origin else None
-        ) as running,
-    ):
-        assert running.wait(None) == 0
-    return time.perf_counter() - started_at, (record.path / ORIGIN_FILE).stat().st_size if origin else 0
+    with CommandOrigin(config, record, step=0):
+        pass
+    return time.perf_counter() - started_at, (record.path / ORIGIN_FILE).stat().st_size
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory() as folder:
-        project = Path(folder, "project")
-        shutil.copytree(sys.argv[1], project, symlinks=True, ignore=shutil.ignore_patterns(".*"))
-        print("| Command | No record | Watched | Whole project |\n|---|--:|--:|--:|")
-        for name, command in COMMANDS.items():
-            cells = []
-            for is_watched in (None, True, False):
-                seconds, sizes = zip(
-                    *(measure_command(command, project, is_watched) for _ in range(REPEATS)), strict=True
-                )
-                cells.append(f"{median(seconds):.2f} s" + (f", {max(sizes) / 1000:.0f} kB" if any(sizes) else ""))
-            print(f"| {name} | {' | '.join(cells)} |")
+    print("| Project | Time | Record |\n|---|--:|--:|")
+    for name, sizes in PROJECTS.items():
+        with tempfile.TemporaryDirectory() as folder:
+            write_project(Path(folder, "project"), *sizes)
+            seconds, lengths = zip(*(measure_record(Path(folder, "project")) for _ in range(REPEATS)), strict=True)
+        print(f"| {name} | {median(seconds):.2f} s | {max(lengths) / 1000:.0f} kB |")
 
 
 if __name__ == "__main__":

@@ -106,14 +106,16 @@ def make_settings_failure(settings: list[str]) -> Condition:
     return make_acceptable_failure(SAME_SETTINGS, reason, "compare runs that differ in nothing else", "other settings")
 
 
-def make_origin_failure(runs: ComparedRuns, reason: str, other_way: str = "", name: str = SAME_ORIGIN) -> Condition:
+def make_origin_failure(
+    runs: ComparedRuns, reason: str, how: str = " with --retrain", name: str = SAME_ORIGIN
+) -> Condition:
     """The failed condition if something besides the variant has changed between runs.
 
     A sweep's folder has the remedies. So --accept-differences applies only to archives, stores and several sweeps.
     """
     pool = runs.histories.runs
     sources = pool.pooled_from or (pool,)
-    remedy, mark = f"run the sweep with --retrain{other_way}", name.replace("same", "other")
+    remedy, mark = f"run the sweep{how}", name.replace("same", "other")
     failure = make_acceptable_failure(name, reason, remedy, mark)
     if len(sources) == 1 and sources[0].folders:
         failure = Condition(name, ConditionState.fails, reason, remedy, mark)

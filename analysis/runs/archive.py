@@ -41,7 +41,7 @@ from minrl.records.archive import ArchivedSweep, split_archived_plan
 from minrl.records.directory import ENDS_DIR
 from minrl.records.masked_copies import mask_environment
 from minrl.records.origin import Origin
-from minrl.records.source import CODE_DIR
+from minrl.records.source import CODE_DIR, GRADERS_DIR
 
 ARCHIVE_SUFFIX = ".zip"
 BUILT_IN_ARCHIVES_DIR = Path(__file__).parents[1] / "shipped"  # archives that are part of minrl
@@ -90,23 +90,26 @@ def read_extra_table(source: str, sweep: str, kind: str) -> pa.Table | None:
         return None if name is None else next(_read_tables(path, archive, [str(name)], manifest["members"]))
 
 
-def read_trial_code(path: Path, sweep: str) -> dict[str, dict[str, bytes]]:
-    """What `minrl export --code` has included: for each trial's folder, its files by their relative paths.
+def read_trial_code(path: Path, sweep: str) -> dict[tuple[str, bool], dict[str, bytes]]:
+    """What `minrl export --code` has included, by a trial's folder and whether it is that of its evaluations.
 
     Raises `ConfigError` like `read_archive`, and for a path that could lead outside a folder.
     """
-    code: dict[str, dict[str, bytes]] = {}
+    code: dict[tuple[str, bool], dict[str, bytes]] = {}
     with open_archive(path) as archive:
         hashes = read_manifest(path, archive)["members"]
-        pattern = re.compile(rf"{re.escape(sweep_folder_name(sweep))}/trials/([^/]+)/{CODE_DIR}/(.+)", re.DOTALL)
+        trial = rf"{re.escape(sweep_folder_name(sweep))}/trials/([^/]+)"
+        pattern = re.compile(rf"{trial}/(?:{CODE_DIR}|(?:[^/]+/[^/]+/)?({GRADERS_DIR}))/(.+)", re.DOTALL)
         matches = [match for name in hashes if (match := pattern.fullmatch(name))]
         sizes = {member.filename: member.file_size for member in archive.infolist()}
         with _translate_read_errors(path, "it"):
             check_unpacked_size(sum(sizes.get(match[0], 0) for match in matches))
         for match in matches:
-            if not all(map(is_safe_folder_name, match[2].split("/"))):
-                raise ConfigError(f"{path} has code with the path {match[2][:80]!r}, which minrl does not unpack")
-            code.setdefault(match[1], {})[match[2]] = _read_verified_member(path, archive, match[0], hashes)
+            if not all(map(is_safe_folder_name, match[3].split("/"))):
+                raise ConfigError(f"{path} has code with the path {match[3][:80]!r}, which minrl does not unpack")
+            code.setdefault((match[1], bool(match[2])), {})[match[3]] = _read_verified_member(
+                path, archive, match[0], hashes
+            )
     return code
 
 

@@ -5,9 +5,10 @@ They are stored without compression, and nothing reads them until a sweep takes 
 """
 
 import hashlib
+import mmap
 import re
 import zipfile
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from fnmatch import fnmatch
 from pathlib import Path
 from typing import IO, NamedTuple
@@ -29,9 +30,12 @@ from minrl.records.masked_copies import mask_file_content
 
 _BASES = "bases"
 _CHUNK_BYTES = 2**22
-_MAX_SEARCHED_BYTES = 2**25  # larger files are taken for tensors, and are not searched for secrets
+_MAX_MASKED_BYTES = 2**25  # a larger file with a secret is left out
+_MIN_KEY_BYTES = 16
+_MIN_UNIQUE_BYTES = 8  # gigabytes of numbers have no text of this length by chance
 _WITHHELD = ("*.py", "*.log", "training_args.bin", "events.out.*")  # code, logs and settings of a custom trainer
-_VERBATIM = ("*.safetensors", "tokenizer.json", "*.model", "vocab.*", "merges.txt")
+_TENSORS = ("*.safetensors",)
+_VOCABULARIES = ("tokenizer.json", "*.model", "vocab.*", "merges.txt")
 # Names such as eos_token look like secrets, so only the trial's known secrets are masked in these.
 _MODEL_SETTINGS = ("*config.json", "*.index.json", "*tokens*.json", "chat_template.*")
 _MODEL_PATH = re.compile(rf"({ENDS_DIR}/step_\d+/)?({'|'.join(WEIGHTS_FOLDERS)})/.+", re.DOTALL)
@@ -112,10 +116,12 @@ def _iter_files(record: TrialRecord, root: Path, folders: Collection[str]) -> It
 
 def _mask_file(record: TrialRecord, file: ModelFile) -> ModelFile | None:
     """The file without secrets and without the path of the runs folder. None for a binary file with a secret."""
-    if _has_name(file.path, _VERBATIM) or file.path.stat().st_size > _MAX_SEARCHED_BYTES:
-        return file
-    content = file.path.read_bytes()
     known = [secret.encode(errors="surrogateescape") for secret in sorted(record.read_secrets(), key=len, reverse=True)]
+    if _has_name(file.path, _VOCABULARIES):  # a short password may be one of their words
+        return None if _has_secret(file.path, [secret for secret in known if len(secret) >= _MIN_KEY_BYTES]) else file
+    if _has_name(file.path, _TENSORS) or file.path.stat().st_size > _MAX_MASKED_BYTES:
+        return None if _has_secret(file.path, known) else file
+    content = file.path.read_bytes()
     if b"\0" in content:
         return None if any(secret in content for secret in known) else file
     masked = content.replace(bytes(record.path.resolve().parents[1]) + b"/", b"")
@@ -125,6 +131,16 @@ def _mask_file(record: TrialRecord, file: ModelFile) -> ModelFile | None:
     else:
         masked = mask_file_content(record, masked)
     return file if masked == content else file._replace(masked=masked)
+
+
+def _has_secret(path: Path, secrets: Sequence[bytes]) -> bool:
+    """Searches a file of any size. A short secret counts only in the header of safetensors, before the numbers."""
+    if not secrets or not path.stat().st_size:
+        return False
+    with open(path, "rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
+        end = 8 + int.from_bytes(content[:8], "little") if _has_name(path, _TENSORS) else len(content)
+        ends = (len(content) if len(secret) >= _MIN_UNIQUE_BYTES else min(end, len(content)) for secret in secrets)
+        return any(content.find(secret, 0, stop) >= 0 for secret, stop in zip(secrets, ends, strict=True))
 
 
 def _has_name(path: Path, patterns: Collection[str]) -> bool:

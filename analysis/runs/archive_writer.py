@@ -44,7 +44,7 @@ from minrl.core.notes import print_note_once
 from minrl.core.terminal import escape_unprintable, with_progress_bar
 from minrl.records.archive import ARCHIVE_FORMAT, MANIFEST_FILE, ArchivedSweep, ArchiveManifest, ImportedPlan
 from minrl.records.directory import TrialRecord
-from minrl.records.masked_copies import read_masked_file
+from minrl.records.masked_copies import mask_plan_versions, read_masked_file
 from minrl.records.source import list_private_files, list_withheld_code
 
 RECORDED_PACKAGES = ("mlflow", "numpy", "pandas", "pyarrow")
@@ -187,7 +187,9 @@ def _read_private_files(runs: Runs, logs: bool, code: bool) -> dict[str, bytes]:
 def _build_manifest_entry(runs: Runs, num_values: int, recorded: Collection[str]) -> ArchivedSweep:
     """The sweep's entry in the manifest."""
     table, folder = runs.runs, sweep_folder_name(runs.sweep)
-    plan = runs.plan if runs.imported is None else ImportedPlan(imported=runs.imported)
+    plan = (
+        runs.plan and mask_plan_versions(runs.plan) if runs.imported is None else ImportedPlan(imported=runs.imported)
+    )
     entry: ArchivedSweep = {
         "name": runs.sweep,
         "runs": f"{folder}/runs.parquet",
@@ -205,7 +207,7 @@ def _build_manifest_entry(runs: Runs, num_values: int, recorded: Collection[str]
         "plan": strip_plan_paths(plan),
     }
     if runs.origins:
-        entry["origins"] = {digest: origin.to_dict() for digest, origin in runs.origins.items()}
+        entry["origins"] = {digest: origin.to_masked_dict() for digest, origin in runs.origins.items()}
     return entry
 
 

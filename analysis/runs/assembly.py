@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from minrl.analysis.runs import ALL_KEYS, Runs
 from minrl.analysis.runs.evaluations import follow_plan
 from minrl.analysis.runs.frames import build_metric_table
-from minrl.analysis.runs.origins import find_variant_outputs
+from minrl.analysis.runs.origins import find_study_outputs
 from minrl.analysis.runs.upgrade import StoredSweep, upgrade_runs
 from minrl.core.masking import mask_secrets
 from minrl.records.masked_copies import mask_plan
@@ -27,6 +27,6 @@ def assemble_runs(
         plan and mask_plan(plan),
         unread=history.list_unmatched_keys(metric_keys),
         origins=origins or {},
-        outputs=find_variant_outputs(table, origins or {}),
+        outputs=find_study_outputs(table, origins or {}),
         imported=mask_secrets(imported),
     )

@@ -28,7 +28,7 @@ class LoggedEvaluation(NamedTuple):
     settings: those that differ from the trial's. fingerprint: of these settings, their data and their problems.
     folder: the prefix of its tables in the store, if that is not the prefix of its metrics.
     result: the key of its result (`records.planned_results`), if that is not the fingerprint.
-    files: the names and versions of other files that its code has read. Only archives have them here.
+    files: the names and versions of the further files and variables that its code has read. written: its outputs.
     """
 
     settings: tuple[str, ...] = ()
@@ -36,6 +36,7 @@ class LoggedEvaluation(NamedTuple):
     folder: str | None = None
     result: str = ""
     files: tuple[tuple[str, str], ...] = ()
+    written: tuple[str, ...] = ()
 
     @property
     def key(self) -> str:
@@ -52,6 +53,7 @@ def parse_logged_evaluations(text: str | None) -> dict[str, LoggedEvaluation]:
                 entry.get("folder"),
                 str(entry.get("result", "")),
                 tuple((str(file), str(version)) for file, version in entry.get("files", ())),
+                tuple(map(str, entry.get("written", ()))),
             )
             for name, entry in json.loads(text or "{}").items()
         }
@@ -163,12 +165,6 @@ def describe_evaluations_for_archive(runs: Runs) -> pd.DataFrame:
         results = select_results(TrialRecord(runs.folders[run_id])) if logged and run_id in runs.folders else {}
         entries = {name: entry._replace(folder=None) for name, entry in logged.items()}
         for name in entries.keys() & results.keys():
-            asked = results[name].asked
-            read = {
-                file: version
-                for file, version in asked.get("files", {}).items()
-                if file not in asked.get("written", ())
-            }
-            entries[name] = entries[name]._replace(files=tuple(read.items()))
+            entries[name] = entries[name]._replace(**results[name].describe_files())
         column.append(format_logged_evaluations(entries))
     return runs.runs.assign(**{EVALUATIONS: pd.array(column, "string")})

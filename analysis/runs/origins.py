@@ -8,19 +8,19 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import ORIGIN
-from minrl.records.file_changes import MIN_RUNS
 from minrl.records.origin import Origin
 from minrl.records.origin_differences import (
     AcceptedEdit,
     OpenEdit,
-    StaleCache,
     TrialOrigin,
     WrittenVersions,
     collect_written_versions,
+    find_variant_outputs,
     read_accepted_edits,
     read_open_edits,
-    read_stale_caches,
 )
+from minrl.records.plan import EMPTY_PLAN, StoredStaleCache
+from minrl.records.possible_caches import CacheFinder, list_left_versions, read_retired_outputs
 
 
 @dataclass(frozen=True)
@@ -31,7 +31,8 @@ class RunOrigins:
     lost: frozenset[str]
     edits: Sequence[AcceptedEdit]
     open_edits: Sequence[OpenEdit]
-    stale_caches: Sequence[StaleCache]
+    stale_caches: Sequence[StoredStaleCache]
+    caches: CacheFinder
     outputs: frozenset[str]
     written: WrittenVersions
 
@@ -47,30 +48,27 @@ def _collect_origins(pool: Runs) -> RunOrigins:
     named = frozenset[str]().union(*(origin.named for origin in origins.values()))
     origins = {digest: replace(origin, named=named) for digest, origin in origins.items()}
     rows = list(zip(*map(pool.read_column, ("run_id", "trial_id", ORIGIN)), strict=True))
+    by_run = {run: TrialOrigin(trial_id, origins[digest]) for run, trial_id, digest in rows if digest in origins}
+    edits = [edit for source in sources for edit in read_accepted_edits(source.plan)]
+    retired = {name: output for source in sources for name, output in read_retired_outputs(source.plan).items()}
     return RunOrigins(
-        {run: TrialOrigin(trial_id, origins[digest]) for run, trial_id, digest in rows if digest in origins},
+        by_run,
         frozenset(run for run, _, digest in rows if digest is not None and digest not in origins),
-        [edit for source in sources for edit in read_accepted_edits(source.plan)],
+        edits,
         [edit for source in sources for edit in read_open_edits(source.plan)],
-        [cache for source in sources for cache in read_stale_caches(source.plan)],
+        [stale for source in sources for stale in (source.plan or EMPTY_PLAN).get("stale_caches", ())],
+        CacheFinder(by_run.values(), retired, edits),
         frozenset[str]().union(*(source.outputs for source in sources)),
-        collect_written_versions(origins.values()),
+        collect_written_versions(origins.values(), list_left_versions(retired)),
     )
 
 
-def find_variant_outputs(table: pd.DataFrame, origins: Mapping[str, Origin]) -> frozenset[str]:
-    """The untracked files that a variant writes: they changed during each of its runs, from several versions."""
+def find_study_outputs(table: pd.DataFrame, origins: Mapping[str, Origin]) -> frozenset[str]:
+    """`find_variant_outputs` for a run table."""
     if ORIGIN not in table:
         return frozenset()
     by_variant = defaultdict(list)
     for variant, digest in zip(table["variant"], table[ORIGIN], strict=True):
         if digest in origins:
             by_variant[variant].append(origins[digest])
-    outputs = set()
-    for records in by_variant.values():
-        for name in {name for origin in records for name in origin.possible_outputs.intersection(origin.changed)}:
-            holders = [origin for origin in records if name in origin.files]
-            starts = {origin.files[name] for origin in holders}
-            if len(starts) >= MIN_RUNS and all(name in origin.changed for origin in holders):
-                outputs.add(name)
-    return frozenset(outputs)
+    return find_variant_outputs(by_variant.values())

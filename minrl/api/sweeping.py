@@ -20,7 +20,7 @@ from minrl.core.slurm import read_current_attempt
 from minrl.core.terminal import escape_unprintable, open_console
 from minrl.core.values import pluralize
 from minrl.extras.rehearsal.results import Rehearsal
-from minrl.records.plan import find_plan_file, read_plan
+from minrl.records.plan import find_plan_file, list_sweep_folders, read_plan
 from minrl.records.submissions import SubmissionRecord, get_submission_file, is_own_submission
 from minrl.records.tracking.store import choose_store_for_training
 from minrl.sweeps.file.changes import (
@@ -43,7 +43,7 @@ from minrl.sweeps.file.spec import (
 from minrl.sweeps.file.writing import write_changed_sweep_file
 from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.edits import ACCEPT_EDIT
-from minrl.sweeps.planning.plan_changes import format_changes
+from minrl.sweeps.planning.plan_changes import describe_edits, format_changes
 from minrl.sweeps.planning.retraining import RETRAIN
 from minrl.sweeps.planning.submitted_sweep import (
     choose_job_submission,
@@ -59,6 +59,7 @@ from minrl.sweeps.run import submit
 from minrl.sweeps.running.activity import wait_for_runners
 from minrl.sweeps.running.options import RunOptions
 from minrl.sweeps.running.plan_report import list_plan_changes
+from minrl.sweeps.running.planned_sweep import review_edits
 from minrl.sweeps.running.submission import Submission, plan_sweep
 from minrl.sweeps.running.sweep_checks import check_machine
 from minrl.sweeps.slurm.roles import JobRole, choose_job_role
@@ -98,7 +99,7 @@ class SweepRequest:
     resume: str | None = None  # the sweep whose last submission is submitted again, in place of the file
     detach: bool = False
     waits: bool = True  # for the end of a sweep that another process runs
-    may_ask: bool = False  # in a terminal, before finished trials are trained again
+    may_ask: bool = False  # in a terminal, before finished trials are trained again, or a verdict is lost
 
     def build_submission(self) -> Submission:
         """Reads the sweep file. Raises `ConfigError` for a mistake in it or in the options."""
@@ -230,15 +231,23 @@ class SweepRequest:
         else:  # a consent in the runs folder may be someone else's, too
             spec.trainer.ask_consent(spec, None, self.allow_command or choices.trusts_resumed)
 
-    def confirm_training_again(self, submission: Submission) -> None:
-        """Asks if the submission trains finished trials again. Raises `ConfigError` unless the answer is yes."""
-        if not self.may_ask or self.retrain or not can_ask_user() or read_plan(submission.sweep_dir) is None:
+    def confirm_losses(self, submission: Submission) -> None:
+        """Asks once if the submission trains finished trials again, or loses a verdict.
+
+        Raises `ConfigError` unless the answer is yes.
+        """
+        if not self.may_ask or not can_ask_user() or not list_sweep_folders(submission.runs_dir):
             return
-        changes = list_plan_changes(plan_sweep(submission, missing=[]))
-        if repeated := [change for change in changes if change.was_finished]:
-            typer.echo("\n".join(map(escape_unprintable, format_changes(repeated))), err=True)
-            if not typer.confirm(f"Train {pluralize(len(repeated), 'finished trial')} again?", err=True):
-                raise ConfigError(f"{submission.spec.name} was not submitted, and nothing has changed")
+        sweep = plan_sweep(submission, missing=[])
+        repeated = [] if self.retrain else [change for change in list_plan_changes(sweep) if change.was_finished]
+        review = review_edits(sweep, submission.options)
+        lines = [*format_changes(repeated), *(describe_edits(review, sweep.matches) if review.losses else ())]
+        if not lines:
+            return
+        typer.echo("\n".join(map(escape_unprintable, lines)), err=True)
+        action = f"Train {pluralize(len(repeated), 'finished trial')} again" if repeated else "Continue"
+        if not typer.confirm(action + (", although this costs the verdict?" if review.losses else "?"), err=True):
+            raise ConfigError(f"{submission.spec.name} was not submitted, and nothing has changed")
 
     def _load_sweep_spec(self, runs_dir: Path) -> SweepSpec:
         if self.confirm is not None and (self.file.endswith(".zip") or ".zip:" in self.file):
@@ -297,7 +306,7 @@ def run_slurm_sweep(request: SweepRequest, sbatch_options: Sequence[str]) -> tup
 
 def _confirm_submission(request: SweepRequest, submission: Submission) -> Submission:
     """Asks the user what needs a yes, and keeps the changes of the command line in a file."""
-    request.confirm_training_again(submission)
+    request.confirm_losses(submission)
     is_changed = request.changes != NO_CHANGES and submission.choices.resumes is None
     if is_changed and not submission.spec.trainer.keeps_spelling and request.confirm is None:
         submission = _write_changed_sweep_file(request, submission)
@@ -373,7 +382,7 @@ def run_sweep_worker(request: SweepRequest, variants: Sequence[str] = (), seeds:
         if not request.retrain:
             raise ConfigError("a worker trains all trials: --variants and --seeds only choose those for --retrain")
         submission = submission.with_choices(retrain=_select_planned_trials(submission, variants, seeds))
-    request.confirm_training_again(submission)
+    request.confirm_losses(submission)
     request.check_consent(submission)
     return submit(submission, WorkerRunner(open_console()))
 

@@ -17,8 +17,8 @@ HASH_DIGITS = 8
 _sweep_key: str | None = None
 
 
-def hash_privately(text: str) -> str:
-    return hmac.digest(os.fsencode(read_mask_key()), text.encode(errors="surrogatepass"), "sha256").hex()[:HASH_DIGITS]
+def hash_privately(text: str, digits: int = HASH_DIGITS) -> str:
+    return hmac.digest(os.fsencode(read_mask_key()), text.encode(errors="surrogatepass"), "sha256").hex()[:digits]
 
 
 def read_mask_key() -> str:

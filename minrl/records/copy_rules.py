@@ -9,6 +9,7 @@ import os
 import stat
 from collections.abc import Collection, Iterable
 from contextlib import suppress
+from functools import cache, partial
 from pathlib import Path
 
 from minrl.core.code_copy import normalize_code_path
@@ -17,12 +18,30 @@ from minrl.records.repository import find_ignored_files
 
 PRIVATE_VARIABLE = "MINRL_PRIVATE_FILES"  # `minrl submit` lists them for its job, which has no repository
 OWNER_ONLY = 0o600
+MAX_GUESSABLE_BYTES = 2**20  # a larger file is data, whose hash lets colleagues reuse trials
 _READABLE_BY_ALL = stat.S_IRGRP | stat.S_IROTH
 
 
 def find_private_files(files: Iterable[str | Path], project: Path) -> set[str]:
     """The private ones of `files`, by their `normalize_code_path`. A link is private if its target is."""
     return _find_restricted_files(files, project.resolve(), _READABLE_BY_ALL, spares_project=False)
+
+
+def find_guessable_files(files: Iterable[str | Path], project: Path) -> list[str]:
+    """The private ones that are small enough to hold a password, whose hashes must stay in the runs folder."""
+    resolve_folder, get_readers = cache(os.path.realpath), cache(partial(_get_folder_readers, project.resolve()))
+    guessable, targets = [], {}
+    for file in map(os.path.abspath, files):
+        with suppress(OSError):  # it is gone
+            folder, name = os.path.split(os.path.realpath(file) if os.path.islink(file) else file)
+            if (status := os.stat(file)).st_size > MAX_GUESSABLE_BYTES:
+                continue
+            if _READABLE_BY_ALL & ~(status.st_mode & get_readers(resolve_folder(folder))):
+                guessable.append(file)
+            else:
+                targets[file] = os.path.join(resolve_folder(folder), name)
+    ignored = find_ignored_files(set(targets.values())) | _list_submitted_private_files()
+    return guessable + [file for file, target in targets.items() if target in ignored]
 
 
 def find_secret_files(files: Iterable[str | Path], sweep_file: Path) -> set[str]:
@@ -38,19 +57,27 @@ def _find_restricted_files(files: Iterable[str | Path], project: Path, readers: 
     targets = {normalize_code_path(file): os.path.realpath(file) for file in files}
     paths = {*targets, *targets.values()}
     found = {path for path in paths if readers & ~_get_readers(Path(path), project)}
-    found |= set(map(normalize_code_path, json.loads(os.environ.get(PRIVATE_VARIABLE, "[]"))))
+    found |= _list_submitted_private_files()
     found |= find_ignored_files(path for path in paths if not (spares_project and Path(path).is_relative_to(project)))
     return {path for path, target in targets.items() if path in found or target in found}
 
 
+def _list_submitted_private_files() -> set[str]:
+    return set(map(normalize_code_path, json.loads(os.environ.get(PRIVATE_VARIABLE, "[]"))))
+
+
 def _get_readers(file: Path, project: Path) -> int:
     """The bits that let the group and others read a file. `project` and the folders above it do not count."""
-    readers = _READABLE_BY_ALL
     with suppress(FileNotFoundError, NotADirectoryError):  # only its copy is left
-        readers &= file.stat().st_mode
-        for folder in Path(os.path.realpath(file)).parents:
-            if not project.is_relative_to(folder):
-                readers &= folder.stat().st_mode << 2  # the bits to enter it, in the place of those to read
+        return file.stat().st_mode & _get_folder_readers(project, os.path.dirname(os.path.realpath(file)))
+    return _READABLE_BY_ALL
+
+
+def _get_folder_readers(project: Path, real_folder: str) -> int:
+    readers = _READABLE_BY_ALL
+    for folder in (Path(real_folder), *Path(real_folder).parents):
+        if not project.is_relative_to(folder):
+            readers &= folder.stat().st_mode << 2  # the bits to enter it, in the place of those to read
     return readers
 
 

@@ -87,6 +87,7 @@ class TrialEnvironment(TypedDict, total=False):
     system_text: str | None  # what the template adds by itself; None if the task sets a system text
     heldout_problems: int  # their number
     program: StoredCommand  # absent: minrl trained it
+    private_versions: list[str]  # the hashes in this file that must stay in the runs folder
     origin: str  # the digest of origin.json. Absent: it has no such record
 
     # What happened to it

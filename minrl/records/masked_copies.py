@@ -8,14 +8,18 @@ import yaml
 
 from minrl.core.files import CHECKSUM_KEY
 from minrl.core.masking import find_secrets, mask_secrets
+from minrl.core.private_versions import key_version, mask_versions
 from minrl.records.directory import (
+    ORIGIN_FILE,
     TrialIdentity,
     TrialRecord,
     parse_config_yaml,
 )
 from minrl.records.environment import FIELDS_WITH_SETTINGS, TrialEnvironment
+from minrl.records.origin import read_origin
 from minrl.records.plan import Plan
 from minrl.records.planned_results import mask_result_key
+from minrl.records.tried import hash_inputs
 
 
 def read_masked_file(record: TrialRecord, file: Path) -> bytes:
@@ -27,7 +31,10 @@ def read_masked_file(record: TrialRecord, file: Path) -> bytes:
     if file == record.path / "environment.json":
         environment = json.loads(content)
         has_secrets = record.read_secrets() or find_secrets([environment.get(key) for key in FIELDS_WITH_SETTINGS])
-        return json.dumps(mask_environment(environment), indent=1).encode() if has_secrets else content
+        is_private = has_secrets or "private_versions" in environment
+        return json.dumps(mask_environment(environment), indent=1).encode() if is_private else content
+    if file == record.path / ORIGIN_FILE and (origin := read_origin(record.path)) is not None and origin.private:
+        return json.dumps(origin.to_masked_dict(), indent=1).encode()
     if file.parent == record.path and file.suffix == ".json":
         return content
     return mask_file_content(record, content, is_python=file.suffix == ".py")
@@ -44,9 +51,23 @@ def mask_environment(environment: TrialEnvironment) -> TrialEnvironment:
     masked = {
         key: mask_secrets(value) if key in FIELDS_WITH_SETTINGS else value
         for key, value in environment.items()
-        if key not in (CHECKSUM_KEY, "config_crc32")
+        if key not in (CHECKSUM_KEY, "config_crc32", "private_versions")
     }
-    return cast(TrialEnvironment, masked)
+    return cast(TrialEnvironment, mask_versions(masked, environment.get("private_versions", ())))
+
+
+def mask_plan_versions(plan: Plan) -> Plan:
+    """The plan with keyed hashes for its private versions. It needs these besides `mask_plan` to leave the machine."""
+    if not (private := set(plan.get("private_versions", ()))):
+        return plan
+    masked = mask_versions(
+        cast(Plan, {key: value for key, value in plan.items() if key != "private_versions"}), private
+    )
+    inputs = plan.get("settings", {}).get("inputs", {}).values()
+    digests = {hash_inputs(hashes): hash_inputs(mask_versions(hashes, private)) for hashes in inputs}
+    for trial in (trial for cell in masked.get("tried", ()) for trial in cell["trials"]):
+        trial["inputs"] = digests.get(trial["inputs"]) or key_version(trial["inputs"])
+    return masked
 
 
 def mask_plan(plan: Plan) -> Plan:

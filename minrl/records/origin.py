@@ -7,25 +7,43 @@ import hashlib
 import json
 import logging
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, fields, replace
+from enum import StrEnum
 from functools import cached_property
+from graphlib import TopologicalSorter
 from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json
+from minrl.core.private_hash import hash_privately
+from minrl.core.private_versions import mask_versions
 from minrl.records.directory import ORIGIN_FILE, TrialRecord
 
 History = tuple[tuple[int, str], ...]  # each version, after the number of steps that were done before it
 
 ABSENT = "absent"  # the version of a file that a project does not have
 UNKNOWN_VERSION = "unknown"
+ORIGIN_FORMAT = 2
+BY_COMMAND = ""  # in `Origin.told`
+SWEEP_FOLDER = "sweep-folder"  # in `Origin.variables`: the folder of the sweep file, from the project's root
 _ENTRY_DIGITS = 8
 # These are stored only if they are set, so that a record keeps its digest.
-_LATER_FIELDS = ("lacks_git", "written", "folders", "packages", "listed", "unopened")
+_LATER_FIELDS = (
+    *("lacks_git", "written", "folders", "packages", "listed", "unopened"),
+    *("format", "variables", "told", "outputs", "untracked", "unread", "private", "salt"),
+)
 
 log = logging.getLogger(__name__)
+
+
+class Output(StrEnum):
+    """What a trial has done with a file."""
+
+    created = "created"
+    changed = "changed"
+    left_over = "left over"  # an earlier attempt has created it, with other inputs
 
 
 @dataclass(frozen=True)
@@ -37,8 +55,8 @@ class Origin:
             files in a large folder.
         setup: Data, models, libraries and the type of GPU.
         commits: Of the project's repository, only for readers.
-        is_whole_project: `files` has all of the project, because minrl could not see what the trainer read.
-        named: The files that its settings, or a custom trainer's command, name.
+        is_whole_project: `files` has all of the project, because minrl does not see what a custom trainer reads.
+        named: The files that its settings or its commands name, and the code that only `evaluate` names.
         possible_outputs: The files that the trial may have written, although minrl could not see it.
         changed: The files that were written while the trial ran, by anyone, with their version at its end.
         lacks_git: The whole project was listed without git. With git, a record lacks the files that git ignores.
@@ -47,7 +65,16 @@ class Origin:
         folders: `hash_entry_names` of each folder that it has listed or read from. It shows which files did not exist.
         packages: For each installed package in `setup`, its folders site-packages. That of minrl has an empty name.
         listed: Those of `folders` that it has listed.
-        unopened: Those of `named` that a watched command has not opened.
+        unopened: Only minrl 0.10 wrote it, and nothing uses it.
+        format: `ORIGIN_FORMAT` of the release that began the trial; 0 for the first format, which ends here.
+        variables: The environment variables as ``$NAME``, the settings of ``.env``, and `SWEEP_FOLDER`.
+        told: The paths that a custom trainer's command names, directly or not. Each has the script, folder or pattern
+            that names it, or `BY_COMMAND`.
+        outputs: The data files that were written while it ran.
+        untracked: The data files that minrl's trainer has read, and that git does not track.
+        unread: The files and folders of which the user has said that no trial reads them.
+        private: The versions that leave the runs folder only as keyed hashes (`core.private_versions`).
+        salt: Stays in the runs folder, too, so that nobody can try guesses on `digest`.
     """
 
     files: Mapping[str, History] = field(default_factory=dict)
@@ -63,10 +90,28 @@ class Origin:
     packages: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     listed: frozenset[str] = frozenset()
     unopened: frozenset[str] = frozenset()
+    format: int = 0
+    variables: Mapping[str, History] = field(default_factory=dict)
+    told: Mapping[str, str] = field(default_factory=dict)
+    outputs: Mapping[str, Output] = field(default_factory=dict)
+    untracked: frozenset[str] = frozenset()
+    unread: frozenset[str] = frozenset()
+    private: frozenset[str] = frozenset()
+    salt: str = ""
 
     @cached_property
     def histories(self) -> dict[str, History]:
-        return {**self.files, **self.setup}
+        return {**self.files, **self.setup, **self.variables}
+
+    @property
+    def has_told_inputs(self) -> bool:
+        """Whether it has the whole project, and what the command is told."""
+        return self.is_whole_project and self.format >= ORIGIN_FORMAT
+
+    def iter_sources(self, name: str) -> Iterator[str]:
+        """What has named this file, what has named that, and so on up to the command."""
+        while name := self.told.get(name, BY_COMMAND):
+            yield name
 
     def lacks_file(self, name: str) -> bool:
         """Whether `folders` shows that this file did not exist."""
@@ -82,7 +127,8 @@ class Origin:
         """The record of the first steps, for a trial that repeats those after `step`."""
         if not step:
             return Origin()
-        return replace(self, files=_cut_histories(self.files, step), setup=_cut_histories(self.setup, step))
+        files, setup, variables = (_cut_histories(part, step) for part in (self.files, self.setup, self.variables))
+        return replace(self, files=files, setup=setup, variables=variables)
 
     def extend(self, step: int, later: Origin) -> Origin:
         """Adds the versions in `later`, with which the trial continued after `step`."""
@@ -99,10 +145,24 @@ class Origin:
             {**later.folders, **self.folders},
             {**self.packages, **later.packages},
             self.listed | later.listed,
-            (self.unopened | later.unopened).difference(
-                self.files.keys() - self.unopened, later.files.keys() - later.unopened
-            ),
+            self.unopened,
+            self.format if self.histories else max(self.format, later.format),
+            _extend_histories(self.variables, step, later.variables),
+            {**later.told, **self.told},
+            {**later.outputs, **self.outputs},
+            self.untracked | later.untracked,
+            self.unread | later.unread,
+            self.private | later.private,
+            self.salt or later.salt,
         )
+
+    def with_private(self, versions: Iterable[str]) -> Origin:
+        private = self.private.union(versions) - {ABSENT, UNKNOWN_VERSION}
+        return replace(self, private=private, salt=self.salt or hash_privately("origin", 32)) if private else self
+
+    def to_masked_dict(self) -> dict[str, Any]:
+        """`to_dict` as it may leave the runs folder."""
+        return mask_versions(replace(self, private=frozenset(), salt="").to_dict(), self.private)
 
     def to_dict(self) -> dict[str, Any]:
         values = {entry.name: getattr(self, entry.name) for entry in fields(self)}
@@ -113,26 +173,44 @@ class Origin:
     def from_dict(cls, content: Mapping[str, Any]) -> Origin:
         """Raises `DamagedError` for other content than that of `to_dict`."""
         try:
-            files, setup = (
+            files, setup, variables = (
                 {
                     name: tuple((int(step), str(version)) for step, version in history)
                     for name, history in section.items()
                 }
-                for section in (content["files"], content["setup"])
+                for section in (content["files"], content["setup"], content.get("variables", {}))
             )
-            named, outputs = frozenset(content["named"]), frozenset(content["possible_outputs"])
-            changed, written, folders = (
+            changed, written, folders, told = (
                 {name: str(text) for name, text in section.items()}
-                for section in (content["changed"], content.get("written", {}), content.get("folders", {}))
+                for section in (content["changed"], *(content.get(key, {}) for key in ("written", "folders", "told")))
             )
-            packages = {name: tuple(map(str, sites)) for name, sites in content.get("packages", {}).items()}
-            commits = tuple(content["commits"])
-            is_whole_project, lacks_git = bool(content["is_whole_project"]), bool(content.get("lacks_git"))
-            listed, unopened = frozenset(content.get("listed", ())), frozenset(content.get("unopened", ()))
-            later = lacks_git, written, folders, packages, listed, unopened
-            return cls(files, setup, commits, is_whole_project, named, outputs, changed, *later)
+            origin = cls(
+                files,
+                setup,
+                tuple(content["commits"]),
+                bool(content["is_whole_project"]),
+                frozenset(content["named"]),
+                frozenset(content["possible_outputs"]),
+                changed,
+                bool(content.get("lacks_git")),
+                written,
+                folders,
+                {name: tuple(map(str, sites)) for name, sites in content.get("packages", {}).items()},
+                frozenset(content.get("listed", ())),
+                frozenset(content.get("unopened", ())),
+                int(content.get("format", 0)),
+                variables,
+                told,
+                {name: Output(kind) for name, kind in content.get("outputs", {}).items()},
+                frozenset(content.get("untracked", ())),
+                frozenset(content.get("unread", ())),
+                frozenset(content.get("private", ())),
+                str(content.get("salt", "")),
+            )
+            TopologicalSorter({name: [source] for name, source in told.items()}).prepare()  # rejects a circle
         except (AttributeError, KeyError, TypeError, ValueError) as error:
             raise DamagedError(f"{ORIGIN_FILE} has an entry that is missing or invalid") from error
+        return origin
 
     @cached_property
     def digest(self) -> str:

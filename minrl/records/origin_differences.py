@@ -9,10 +9,15 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from minrl.core.file_versions import remove_version_detail
-from minrl.records.origin import ABSENT, UNKNOWN_VERSION, History, Origin
-from minrl.records.plan import EMPTY_PLAN, Plan, StoredAcceptedEdit, StoredOpenEdit, StoredStaleCache
+from minrl.core.no_inputs import is_output_folder
+from minrl.core.private_versions import is_keyed, is_same_version, key_version
+from minrl.records.file_changes import MIN_RUNS
+from minrl.records.origin import ABSENT, ORIGIN_FORMAT, UNKNOWN_VERSION, History, Origin, Output
+from minrl.records.plan import EMPTY_PLAN, Plan, StoredAcceptedEdit, StoredOpenEdit
 
 GPU_TYPE = "the type of GPU"  # a name in `Origin.setup`
+RECORD_FORMAT = "record-format"  # differs if only some records have variables, and what a command is told
+MIN_VERSIONS_OF_OUTPUT = 3  # one edit gives a file two
 
 WrittenVersions = Mapping[str, Collection[str]]  # the versions in which trials have left each of their outputs
 
@@ -49,21 +54,6 @@ class OpenEdit(NamedTuple):
         return {"name": self.name, "version": self.version, "trials": list(self.trials)}
 
 
-class StaleCache(NamedTuple):
-    """A version of a file that a trial wrote from the version `used` of `source`, and not from the `submitted` one."""
-
-    name: str
-    version: str
-    source: str
-    used: str
-    submitted: str
-
-    def to_stored(self) -> StoredStaleCache:
-        return StoredStaleCache(
-            name=self.name, version=self.version, source=self.source, used=self.used, submitted=self.submitted
-        )
-
-
 class TrialOrigin(NamedTuple):
     trial_id: str
     origin: Origin
@@ -92,33 +82,12 @@ def list_outdated_files(trials: Collection[TrialOrigin], edits: Iterable[OpenEdi
     origins = {trial.trial_id: trial.origin for trial in trials}
     outdated = set()
     for edit in edits:
-        histories = (origins[trial].files.get(edit.name, ((0, ABSENT),)) for trial in edit.trials if trial in origins)
-        if any(version != edit.version for history in histories for _, version in history):
+        histories = (
+            origins[trial].histories.get(edit.name, ((0, ABSENT),)) for trial in edit.trials if trial in origins
+        )
+        if not all(is_same_version(version, edit.version) for history in histories for _, version in history):
             outdated.add(edit.name)
     return sorted(outdated)
-
-
-def read_stale_caches(plan: Plan | None) -> list[StaleCache]:
-    return [StaleCache(**entry) for entry in (plan or EMPTY_PLAN).get("stale_caches", ())]
-
-
-def select_used_caches(
-    caches: Iterable[StaleCache], readers: Collection[Origin], study: Collection[Origin]
-) -> list[StaleCache]:
-    """Those that one of `readers` has read, unless a trial of the study got the same from the submitted source."""
-
-    def has_read(origin: Origin, name: str, version: str) -> bool:
-        return any(read == version for _, read in origin.files.get(name, ()))
-
-    return [
-        cache
-        for cache in caches
-        if any(has_read(origin, cache.name, cache.version) for origin in readers)
-        and not any(
-            origin.written.get(cache.name) == cache.version and has_read(origin, cache.source, cache.submitted)
-            for origin in study
-        )
-    ]
 
 
 def read_accepted_edits(plan: Plan | None) -> list[AcceptedEdit]:
@@ -129,12 +98,28 @@ def read_accepted_edits(plan: Plan | None) -> list[AcceptedEdit]:
     ]
 
 
-def collect_written_versions(origins: Iterable[Origin]) -> WrittenVersions:
-    versions = defaultdict(set)
+def collect_written_versions(origins: Collection[Origin], earlier: WrittenVersions | None = None) -> WrittenVersions:
+    """earlier: those of trials that are no longer in the study."""
+    versions = defaultdict(set, {name: set(left) for name, left in (earlier or {}).items()})
     for origin in origins:
         for name, version in origin.written.items():
             versions[name].add(version)
+    for origin in origins:
+        for name in versions.keys() & origin.outputs.keys() & origin.changed.keys():
+            versions[name].add(origin.changed[name])
     return dict(versions)
+
+
+def find_variant_outputs(variants: Iterable[Collection[Origin]]) -> frozenset[str]:
+    """The untracked files that a variant writes: they changed during each of its runs, from several versions."""
+    outputs = set()
+    for records in variants:
+        for name in {name for origin in records for name in origin.possible_outputs.intersection(origin.changed)}:
+            holders = [origin for origin in records if name in origin.files]
+            starts = {origin.files[name] for origin in holders}
+            if len(starts) >= MIN_RUNS and all(name in origin.changed for origin in holders):
+                outputs.add(name)
+    return frozenset(outputs)
 
 
 def find_origin_differences(
@@ -150,10 +135,13 @@ def find_origin_differences(
     found = OriginDifferences([], [], [], [])
     origins = list({trial.origin.digest: trial.origin for trial in trials}.values())
     written = collect_written_versions(origins) if written is None else written
+    outputs = {*written, *(name for origin in origins for name in origin.outputs)}
+    used_folders = {folder for name in outputs for folder in _list_folders(name)}
     for name in sorted(_list_varying_names(origins)):
-        histories = _select_histories(name, trials)
+        compared = [trial for trial in trials if _concerns(name, trial.origin, origins, outputs, used_folders)]
+        histories = _select_histories(name, compared)
         if name in written:
-            if not _is_explained_by_writers(name, trials, written[name], edits_by_name[name]):
+            if not _is_explained_by_writers(name, compared, written[name], edits_by_name[name]):
                 found.unequal.append(name)
             continue
         if histories is None:
@@ -168,7 +156,37 @@ def find_origin_differences(
             found.changed.append(name)
         elif not _agree([*histories, *ends], [edit for edit in name_edits if edit.trials]):
             found.accepted.append(name)
+    if any(origin.has_told_inputs or origin.variables for origin in origins if origin.format):
+        formats = [(trial, ((0, describe_format(trial.origin)),)) for trial in trials]
+        if not _agree(formats, ()):
+            (found.accepted if _agree(formats, edits_by_name[RECORD_FORMAT]) else found.unequal).append(RECORD_FORMAT)
     return found
+
+
+def describe_format(origin: Origin) -> str:
+    """The version of `RECORD_FORMAT`."""
+    return str(origin.format or ORIGIN_FORMAT - 1)
+
+
+def _list_folders(name: str) -> list[str]:
+    return [name[: index + 1] for index, sign in enumerate(name) if sign == "/"]
+
+
+def _concerns(
+    name: str, origin: Origin, origins: Sequence[Origin], outputs: Collection[str], used_folders: Collection[str]
+) -> bool:
+    """Whether a trial's version of a name counts, or its lack of one. used_folders: those that have `outputs`."""
+    if not origin.has_told_inputs:
+        return True
+    if name not in origin.told:  # a file that only some variants name belongs to these
+        is_of_others = any(name in other.named for other in origins)
+        return not is_of_others and origin.unread.isdisjoint([name, *_list_folders(name)])
+    if any(source in outputs and not source.endswith("/") for source in origin.iter_sources(name)):
+        return False  # only an output names it
+    source = origin.told[name]
+    folder = source.partition("*")[0].rpartition("/")[0] + "/"
+    is_in_group = "*" in source or source.endswith("/")
+    return not (is_in_group and folder in used_folders and any(map(is_output_folder, folder.split("/"))))
 
 
 def _is_explained_by_writers(
@@ -198,6 +216,8 @@ def _list_varying_names(origins: Sequence[Origin]) -> set[str]:
 def _select_histories(name: str, trials: Collection[TrialOrigin]) -> list[tuple[TrialOrigin, History]] | None:
     """The histories that must agree. None for an output of the trainer."""
     present = [(trial, trial.origin.histories[name]) for trial in trials if name in trial.origin.histories]
+    if any(trial.origin.has_told_inputs and name in trial.origin.files for trial, _ in present):
+        return _select_project_histories(name, trials, present)
     if any(any(trial.origin.packages.get(name, ())) for trial in trials):
         # A record that could not see the trainer's own environment has the version next to minrl.
         return [entry for entry in present if name in entry[0].origin.packages or not entry[0].origin.is_whole_project]
@@ -224,10 +244,37 @@ def _select_histories(name: str, trials: Collection[TrialOrigin]) -> list[tuple[
     return present
 
 
+def _select_project_histories(
+    name: str, trials: Collection[TrialOrigin], present: list[tuple[TrialOrigin, History]]
+) -> list[tuple[TrialOrigin, History]] | None:
+    """`_select_histories` for a file in records with `has_told_inputs`. present: the histories of those with it."""
+    holders = [trial.origin for trial, _ in present]
+    is_data = any(name in origin.possible_outputs for origin in holders)
+    if is_data and all(origin.outputs.get(name) is Output.changed for origin in holders):
+        versions = {version for origin in holders for version in (origin.files[name][0][1], origin.changed[name])}
+        if len(holders) == 1 or len(versions) >= MIN_VERSIONS_OF_OUTPUT:
+            return None
+    if any(name in origin.named for origin in holders):
+        return present
+    sources = [set(origin.iter_sources(name)) for origin in holders if name in origin.told]
+
+    def would_have_it(origin: Origin) -> bool:
+        """Untracked data count only if the trial's own scripts or folders would have led to them."""
+        return any(not names.isdisjoint(origin.told) for names in sources) if sources else not is_data
+
+    lacking = (trial for trial in trials if trial.origin.has_told_inputs and name not in trial.origin.files)
+    return [*present, *((trial, ((0, ABSENT),)) for trial in lacking if would_have_it(trial.origin))]
+
+
 def _agree(histories: Sequence[tuple[TrialOrigin, History]], edits: Sequence[AcceptedEdit]) -> bool:
     """Whether all trials have the same history, or one version can stand for all of theirs."""
     if len({history for _, history in histories}) < 2:
         return True
+    versions = {version for _, history in histories for _, version in history}
+    versions.update(*(edit.versions for edit in edits))
+    if len(set(map(is_keyed, versions))) > 1:
+        keyed = [(trial, tuple((step, key_version(text)) for step, text in history)) for trial, history in histories]
+        return _agree(keyed, [edit._replace(versions=tuple(map(key_version, edit.versions))) for edit in edits])
     plain = [
         (trial, tuple((step, remove_version_detail(text)) for step, text in history)) for trial, history in histories
     ]

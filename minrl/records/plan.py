@@ -92,8 +92,16 @@ class StoredOpenEdit(TypedDict):
     trials: list[str]
 
 
+class StoredRetiredOutput(TypedDict):
+    """A `possible_caches.RetiredOutput`."""
+
+    versions: list[str]
+    is_current: bool
+    is_rewritten: bool
+
+
 class StoredStaleCache(TypedDict):
-    """An `origin_differences.StaleCache`."""
+    """A version of a file that a trial wrote from the version `used` of `source`, and not from the `submitted` one."""
 
     name: str
     version: str
@@ -154,7 +162,8 @@ class Plan(TypedDict):
     submitted_at: float  # in seconds since the epoch
     code_hash: str  # the `RESULTS_VERSION` of its release
     format: NotRequired[int]  # the `RUNS_FORMAT_VERSION` of its release. Absent: the first
-    private_key: NotRequired[str]  # only with secrets: with this key, trials on all machines mask a value alike
+    private_key: NotRequired[str]  # only with secrets or custom code: with it, all machines mask a value alike
+    private_versions: NotRequired[list[str]]  # the hashes in it that must stay in the runs folder
 
     # The trials
     trials: list[PlanEntry]
@@ -166,7 +175,8 @@ class Plan(TypedDict):
     # What verdicts must take into account
     accepted_edits: NotRequired[list[StoredAcceptedEdit]]  # versions of files that give the same results
     open_edits: NotRequired[list[StoredOpenEdit]]  # edits that kept trials have not seen
-    stale_caches: NotRequired[list[StoredStaleCache]]  # outputs that were written before an edit of their source
+    stale_caches: NotRequired[list[StoredStaleCache]]  # only minrl 0.10 found these. Later plans keep them
+    retired_outputs: NotRequired[dict[str, StoredRetiredOutput]]  # the files that retired trials have created
     confirms: NotRequired[dict[str, str]]  # the statement of each claim that the sweep is to confirm, by its id
     looks: NotRequired[list[int]]  # the numbers of seeds at which `--until-decided` tests
     # For each time that trials were added, the ids of those that had finished since the time before.

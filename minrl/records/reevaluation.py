@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from minrl.core import keys
 from minrl.core.errors import DamagedError, make_damaged_error
 from minrl.core.files import read_checksummed_json
+from minrl.core.private_versions import mask_versions
 from minrl.core.rollout import Group
 from minrl.records.backup import read_existing_files, update_backup
 from minrl.records.directory import AVERAGED_DIR, FINAL_DIR, MIRROR_FILE, RESULT_FOLDERS, MetricLine, TrialRecord
@@ -43,6 +44,12 @@ class StoredResult:
     key: str | None
     line: MetricLine
     asked: Mapping[str, Any]
+
+    def describe_files(self) -> dict[str, Any]:
+        """What its code has read and written, as this may leave the runs folder."""
+        written = self.asked.get("written", [])
+        read = {name: version for name, version in self.asked.get("files", {}).items() if name not in written}
+        return {"files": tuple(mask_versions(read, self.asked.get("private", ())).items()), "written": tuple(written)}
 
 
 def list_stored_results(record: TrialRecord) -> list[StoredResult]:

@@ -4,6 +4,7 @@ import os
 import subprocess
 from collections import defaultdict
 from collections.abc import Iterable
+from functools import cache
 from pathlib import Path
 
 from pathspec import GitIgnoreSpec
@@ -49,9 +50,14 @@ class IgnoreRules:
 
     def _read_spec(self, file: Path) -> GitIgnoreSpec:
         if file not in self._specs:
-            lines = os.fsdecode(file.read_bytes()).splitlines() if os.path.isfile(file) else []
-            self._specs[file] = GitIgnoreSpec.from_lines(filter(_is_valid_pattern, lines))
+            self._specs[file] = read_ignore_file(file)
         return self._specs[file]
+
+
+def read_ignore_file(file: Path) -> GitIgnoreSpec:
+    """It has no patterns if there is no such file."""
+    lines = os.fsdecode(file.read_bytes()).splitlines() if os.path.isfile(file) else []
+    return GitIgnoreSpec.from_lines(filter(_is_valid_pattern, lines))
 
 
 def _is_valid_pattern(line: str) -> bool:
@@ -75,6 +81,12 @@ def read_repository_state(folder: Path) -> tuple[str | None, bool | None]:
     return commit, bool(run_git(folder, "status", "--porcelain", "--untracked-files=no", timeout_s=_STATE_TIMEOUT_S))
 
 
+def list_tracked_files(root: Path) -> frozenset[str]:
+    """Their paths from `root`. Empty if that is not the top of a repository."""
+    listing = run_git(root, "ls-files", "-z") if (root / ".git").exists() else None
+    return frozenset(filter(None, (listing or "").split("\0")))
+
+
 def is_tracked_by_git(path: Path) -> bool:
     """Whether git tracks this file, or a file in this folder."""
     return bool(run_git(path.absolute().parent, "--literal-pathspecs", "ls-files", "--", path.name))
@@ -86,8 +98,9 @@ def find_ignored_files(paths: Iterable[str]) -> set[str]:
     If git cannot read a repository, all its files count as ignored, so that no keys are sent anywhere.
     """
     by_repository = defaultdict(list)
+    find_top = cache(lambda folder: find_repository(Path(folder)))
     for path in paths:
-        if (root := find_repository(Path(path).parent)) is not None:
+        if (root := find_top(os.path.dirname(path))) is not None:
             by_repository[root].append(path)
     ignored: set[str] = set()
     for root, files in by_repository.items():

@@ -12,12 +12,14 @@ from minrl.core.code_copy import CodeCopy
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json, write_checksummed_json
 from minrl.core.masking import find_secrets
-from minrl.records.copy_rules import is_public_copy, write_copy
+from minrl.records.copy_rules import find_private_files, is_public_copy, write_copy
 from minrl.records.directory import TrialRecord
 from minrl.records.log import LOG_FILE
+from minrl.records.reevaluation import select_results
 
 SOURCE_FILE = "source.json"
 CODE_DIR = "code"
+GRADERS_DIR = "graders"
 MIN_UNGUESSABLE_LENGTH = 20  # characters; the keys that services issue are longer
 
 log = logging.getLogger(__name__)
@@ -60,6 +62,14 @@ def write_trial_source(
     write_checksummed_json(trial / SOURCE_FILE, asdict(source))
 
 
+def write_grader_code(result: Path, code: CodeCopy, project: Path) -> None:
+    """Keeps the code of an evaluation with its result, except for private files. project: the sweep file's folder."""
+    public = code.keys() - find_private_files(code, project)
+    root = os.path.commonpath([os.path.realpath(project), *map(os.path.dirname, public)])
+    for file in public:
+        write_copy(result / GRADERS_DIR / os.path.relpath(file, root), code[file], 0o644)
+
+
 def read_trial_source(trial: Path) -> TrialSource | None:
     """None for a trial of an earlier release, and with a warning if the file is corrupted."""
     try:
@@ -75,15 +85,23 @@ def list_private_files(trial: Path, logs: bool, code: bool) -> list[Path]:
     """The trial's log and code, which may hold secrets. Links are left out: the folder may come from someone else."""
     files = [trial / LOG_FILE] if logs else []
     if code:
-        files += sorted(set((trial / CODE_DIR).rglob("*")) - set(list_withheld_code(trial)))
+        files += sorted(set(_list_code(trial)) - set(list_withheld_code(trial)))
     return [file for file in files if file.is_file() and file.resolve().is_relative_to(trial.resolve())]
 
 
 def list_withheld_code(trial: Path) -> list[Path]:
     """The copies of files that are private or have a short secret, which reach no MLflow store or archive."""
-    files = [file for file in (trial / CODE_DIR).rglob("*") if file.is_file()]
+    files = _list_code(trial)
     known = TrialRecord(trial).read_secrets() if files else ()
     return [file for file in files if not is_public_copy(file) or _has_short_secret(file, known)]
+
+
+def _list_code(trial: Path) -> list[Path]:
+    """That of the training, and of the results that count."""
+    folders = [trial / CODE_DIR]
+    if any(trial.glob(GRADERS_DIR)) or any(trial.glob(f"*/*/{GRADERS_DIR}")):
+        folders += [trial / result.prefix / GRADERS_DIR for result in select_results(TrialRecord(trial)).values()]
+    return [file for folder in folders for file in folder.rglob("*") if file.is_file()]
 
 
 def _has_short_secret(file: Path, known: Collection[str]) -> bool:

@@ -15,6 +15,8 @@ from minrl.core.seeds import format_seed_ranges
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import format_scalar, join_truncated, pluralize
 from minrl.records.directory import TrialRecord
+from minrl.records.origin import Origin
+from minrl.records.origin_differences import RECORD_FORMAT
 from minrl.records.plan import EMPTY_PLAN, read_plan
 from minrl.records.search import read_search_record
 from minrl.records.submissions import hash_code, read_submissions
@@ -30,6 +32,7 @@ from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.planning.work_sources import WorkSource
 from minrl.sweeps.trainers.interface import Trainer
 from minrl.trainer.custom_code.trial_hashes import list_custom_code_settings
+from minrl.trainer.recording.project_listing import IGNORE_FILE
 from minrl.trainer.recording.recipes import diff_settings
 
 MAX_LISTED = 4  # variants, settings or files in one line
@@ -212,19 +215,33 @@ def describe_edits(review: EditReview, matches: Sequence[MatchedTrial]) -> Itera
     """Lines on the edits that the submission accepts, and on the trials whose origin is not the present state."""
     if review.newly_accepted:
         yield f"  accept as harmless: the edits of {_join_names(review.newly_accepted)}"
-    if caches := sorted({f"{cache.name} (from {cache.source})" for cache in review.caches}):
-        yield f"warning: delete these outdated caches, and train their readers again: {_join_names(caches)}"
+    if review.caches:
+        yield f"warning: trials may read these old files as a cache: {_join_names(review.caches)}"
+        yield f"delete them and add --retrain, or add {_suggest_accepting(review.caches)} if they are no cache"
     rows_by_names = defaultdict(list)
     for match in matches:
         if match.trial.directory in review.differing:
-            rows_by_names[review.differing[match.trial.directory]].append(match.row)
+            rows_by_names[review.differing[match.trial.directory]].append(match)
     for names, group in rows_by_names.items():
-        subject = f"{pluralize(len(group), 'trial')} ({format_trial_names(group)})"
+        subject = f"{pluralize(len(group), 'trial')} ({format_trial_names([match.row for match in group])})"
         yield f"warning: {subject} ran with another version of {_join_names(names)}"
     if names := tuple(dict.fromkeys(name for found in rows_by_names for name in found)):
-        is_short = len(names) <= MAX_LISTED
-        options = " ".join(f"{ACCEPT_EDIT} {shlex.quote(name)}" for name in (names if is_short else ["FILE_OR_FOLDER"]))
-        yield escape_unprintable(f"add --retrain to train them again, or {options} if this changes no result")
+        yield f"add --retrain to train them again, or {_suggest_accepting(names)} if this changes no result"
+    if RECORD_FORMAT in names:
+        yield f"{RECORD_FORMAT}: an earlier release recorded less, so it is unknown whether they had the present inputs"
+    origins = filter(None, (match.read_origin() for group in rows_by_names.values() for match in group[:1]))
+    if any(_may_be_unread(name, origin) for origin in origins for name in names):
+        yield f"if no trial reads a file, list it in {IGNORE_FILE} at the top of the project, and it never counts again"
+
+
+def _may_be_unread(name: str, origin: Origin) -> bool:
+    is_file = name not in (RECORD_FORMAT, *origin.setup, *origin.variables)
+    return origin.has_told_inputs and is_file and name not in origin.told
+
+
+def _suggest_accepting(names: Sequence[str]) -> str:
+    values = names if len(names) <= MAX_LISTED else ["FILE_OR_FOLDER"]
+    return escape_unprintable(" ".join(f"{ACCEPT_EDIT} {shlex.quote(name)}" for name in values))
 
 
 def _join_names(names: Sequence[str]) -> str:

@@ -1,75 +1,114 @@
 """Reads the project as it is now, in the form of an origin, so that a trial's origin can be compared with it."""
 
-from collections.abc import Collection, Mapping
+import os
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
-from functools import cache, cached_property
 from pathlib import Path
+from typing import NamedTuple
 
 from minrl.core.code_copy import CodeCopy, read_from_copy
 from minrl.core.file_versions import matches_version, read_file_version, remove_version_detail
-from minrl.records.origin import ABSENT, Origin, read_origin, start_histories
-from minrl.sweeps.planning.code import use_kept_code
+from minrl.records.origin import ABSENT, ORIGIN_FORMAT, SWEEP_FOLDER, Origin, read_origin, start_histories
+from minrl.sweeps.planning.code import get_files_key, use_kept_code
 from minrl.sweeps.planning.trials import PlannedTrial
-from minrl.sweeps.planning.unseen_edits import list_new_shards
-from minrl.trainer.recording.origin_recorder import LIBRARIES, describe_project
-from minrl.trainer.recording.packages import SiteFolder, read_package_versions
-from minrl.trainer.recording.project_files import (
-    ProjectFile,
-    locate_project_file,
-    name_project_file,
-    read_project_files,
-)
+from minrl.trainer.recording.origin_recorder import LIBRARIES, describe_variables
+from minrl.trainer.recording.project_files import locate_project_file, name_project_file
+from minrl.trainer.recording.project_record import ProjectReader
+
+
+class Scope(NamedTuple):
+    """What a submission compares besides files.
+
+    trains: more trials are to run. has_libraries, has_variables: they get those of this process.
+    """
+
+    trains: bool
+    has_libraries: bool = True
+    has_variables: bool = True
 
 
 class PresentProject:
     """Reads each file once. Its root is that of the first trial that is asked about."""
 
     def __init__(self) -> None:
-        self._root: Path | None = None
-        self._get_site = cache(SiteFolder)
+        self._reader: ProjectReader | None = None
         self._setups: dict[str, dict[str, str]] = {}
+        self._records: dict[tuple[str, int | None], Origin | None] = {}
         self._versions: dict[tuple[str, bytes | None], str | None] = {}
 
     @property
-    def root(self) -> Path:
-        """Call `find_root` first."""
-        assert self._root is not None
-        return self._root
+    def has_root(self) -> bool:
+        return self._reader is not None
 
-    @cached_property
-    def files(self) -> Mapping[str, ProjectFile]:
-        with read_from_copy({}):
-            return read_project_files(self.root)
+    @property
+    def reader(self) -> ProjectReader:
+        """Call `find_root` first."""
+        assert self._reader is not None
+        return self._reader
 
     def find_root(self, trial: PlannedTrial) -> Path:
-        self._root = self._root or trial.files.root
-        return self._root
+        self._reader = self._reader or ProjectReader(trial.files.root, trial.files.folder)
+        return self._reader.root
 
-    def describe_origin(
-        self, trial: PlannedTrial, stored: Origin, further: Collection[str], compares_libraries: bool
-    ) -> Origin:
-        """The origin that the trial would get now, if it read the same files, and those of `further` that are new."""
-        inputs, root = trial.files, self.find_root(trial)
-        if stored.is_whole_project:
+    def record_project(self, trial: PlannedTrial) -> Origin | None:
+        """The origin with which a custom trainer's trial would start now. None for minrl's trainer."""
+        if (key := get_files_key(trial)) not in self._records:
+            self.find_root(trial)
             with read_from_copy(trial.code):
-                named = [*inputs.list_named_files(), *inputs.list_named_folders()]
-                origin, _ = describe_project(root, named, self.files)
-        else:
-            if trial.identity.point not in self._setups:
-                with use_kept_code(trial):
-                    self._setups[trial.identity.point] = inputs.describe_setup()
-            shards = list_new_shards(stored, root)
-            paths = {name: locate_project_file(name, root) for name in {*stored.files, *further, *shards}}
-            versions = {name: self.read_version(paths[name], trial.code) for name in stored.files}
+                commands = trial.files.describe_commands()
+                self._records[key] = commands and self.reader.describe(*commands).origin
+        return self._records[key]
+
+    def describe_origin(self, trial: PlannedTrial, stored: Origin, further: Collection[str], scope: Scope) -> Origin:
+        """The origin that the trial would get now. Unless it has the whole project, it would read the same files.
+
+        further: files that it would also read, if they are new.
+        """
+        record = self.record_project(trial)
+        if stored.has_told_inputs and record is not None:
             # A file outside the project may be on another machine, or temporary.
-            files = {name: version or ABSENT for name, version in versions.items() if version or name[0] not in "/~"}
-            new = {name: self.read_version(paths[name], {}) for name in paths.keys() - files if stored.lacks_file(name)}
-            files |= {name: version for name, version in new.items() if version}
-            origin = Origin(start_histories(files), start_histories(self._setups[trial.identity.point]))
-        setup = {name: history for name, history in origin.setup.items() if compares_libraries or name not in LIBRARIES}
-        packages = read_package_versions(stored.packages, root, self._get_site) if compares_libraries else {}
-        setup = {name: history for name, history in setup.items() if name not in stored.packages}
-        return replace(origin, setup=setup | start_histories(packages), packages=stored.packages)
+            missing = {name: stored.files[name] for name in stored.files.keys() - record.files if name[0] in "/~"}
+            origin = replace(record, files={**record.files, **_select_gone(missing, self.reader.root)})
+        else:
+            origin = self._describe_same_files(trial, stored, further)
+            if record is not None and scope.trains:  # the new trials get a record that covers more
+                origin = replace(origin, format=ORIGIN_FORMAT, variables={SWEEP_FOLDER: record.variables[SWEEP_FOLDER]})
+        setup = {name: history for name, history in origin.setup.items() if name not in {*LIBRARIES, *origin.packages}}
+        if scope.trains and scope.has_libraries:
+            setup = {**origin.setup, **start_histories(self.reader.environments.read_versions(stored.packages))}
+        variables = {
+            name: history
+            for name, history in origin.variables.items()
+            if not name.startswith("$") or (scope.has_variables and (scope.trains or history[0][1] != ABSENT))
+        }
+        return replace(origin, setup=setup, variables=variables, packages=stored.packages)
+
+    def _describe_same_files(self, trial: PlannedTrial, stored: Origin, further: Collection[str]) -> Origin:
+        root = self.find_root(trial)
+        if trial.identity.point not in self._setups:
+            with use_kept_code(trial):
+                self._setups[trial.identity.point] = trial.files.describe_setup()
+        paths = {
+            name: locate_project_file(name, root) for name in {*stored.files, *further, *_list_shards(stored, root)}
+        }
+        versions = {name: self.read_version(paths[name], trial.code) for name in stored.files}
+        files = {name: version or ABSENT for name, version in versions.items() if version or name[0] not in "/~"}
+        new = {name: self.read_version(paths[name], {}) for name in paths.keys() - files if stored.lacks_file(name)}
+        files |= {name: version for name, version in new.items() if version}
+        setup = {
+            name: version for name, version in self._setups[trial.identity.point].items() if name not in stored.packages
+        }
+        with read_from_copy(trial.code):
+            is_known = stored.format and not stored.is_whole_project
+            variables = describe_variables(trial.config, stored, root, self.reader.variables) if is_known else {}
+        return Origin(
+            start_histories(files),
+            start_histories(setup),
+            format=stored.format,
+            variables=start_histories(variables),
+            untracked=frozenset(name for name in stored.untracked if versions.get(name)),
+        )
 
     def read_version(self, path: str, code: CodeCopy) -> str | None:
         key = path, code.get(path)
@@ -77,6 +116,35 @@ class PresentProject:
             with read_from_copy(code):
                 self._versions[key] = read_file_version(path)
         return self._versions[key]
+
+
+def _select_gone[Value](entries: Mapping[str, Value], root: Path) -> dict[str, Value]:
+    """Those whose folder is not on this machine."""
+    return {
+        name: value
+        for name, value in entries.items()
+        if not os.path.isdir(os.path.dirname(locate_project_file(name, root)))
+    }
+
+
+def _list_shards(origin: Origin, root: Path) -> Iterator[str]:
+    """The new files of each kind of which the trial has listed a folder, and read all. A suffix gives the kind.
+
+    Python lists the project's root and all folders with code, so these do not count.
+    """
+    suffixes = defaultdict(set)
+    for path in map(Path, origin.files if origin.listed else ()):
+        suffixes[str(path.parent)].add(path.suffix)
+    for folder in origin.listed & suffixes.keys():
+        location = locate_project_file(folder, root)
+        if folder == "." or ".py" in suffixes[folder] or not os.access(location, os.R_OK):
+            continue
+        entries = [Path(folder, entry) for entry in os.listdir(location) if not entry.startswith(".")]
+        for suffix in suffixes[folder]:
+            names = {str(entry) for entry in entries if entry.suffix == suffix}
+            unread = names.difference(origin.files, origin.written)
+            if all(map(origin.lacks_file, unread)):
+                yield from unread
 
 
 def list_changed_data(folder: Path, trial: PlannedTrial) -> list[str]:

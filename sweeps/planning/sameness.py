@@ -10,6 +10,7 @@ proves nothing, so such a trial is not reused by another sweep.
 """
 
 import ast
+import os
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import nullcontext, suppress
@@ -23,7 +24,8 @@ from minrl.core.errors import ConfigError
 from minrl.core.masking import mask_secrets
 from minrl.core.values import format_scalar
 from minrl.records.file_changes import FileChanges
-from minrl.records.submissions import load_code
+from minrl.records.origin import read_origin
+from minrl.records.submissions import load_code, read_submissions
 from minrl.sweeps.planning.code import use_kept_code
 from minrl.sweeps.planning.edits import ProjectEdits
 from minrl.sweeps.planning.history import StoredTrial
@@ -140,6 +142,16 @@ def list_reuse_obstacles(recipe: Recipe, trial: PlannedTrial) -> list[str]:
     if changed := diff_inputs(recipe, trial.recipe):
         return [f"another version of {label}" for label in changed]
     return [f"no record of {label}" for label, digest in trial.inputs.items() if digest not in recipe.inputs.values()]
+
+
+def has_run_in_other_folder(stored: Path, trial: PlannedTrial) -> bool:
+    """Whether a trial of another sweep may have read that sweep's own files, which have the same names here."""
+    origin = read_origin(stored)
+    reads_files = trial.files.describe_commands() is not None or (origin and not origin.files.keys() <= origin.named)
+    if not reads_files or not (submissions := read_submissions(stored.parent, limit=1)):
+        return False
+    folders = submissions[0].folder, os.path.join(submissions[0].folder, submissions[0].beside or "")
+    return os.path.realpath(trial.files.folder) not in map(os.path.realpath, folders)
 
 
 def _name_method(variant: str, config: TrialConfig) -> tuple[str, ...]:

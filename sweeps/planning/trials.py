@@ -21,6 +21,7 @@ from minrl.core.code_copy import CodeCopy
 from minrl.core.errors import ConfigError
 from minrl.core.files import RUNS_FORMAT_VERSION
 from minrl.core.masking import MASK, find_secrets, is_masked
+from minrl.core.private_versions import mask_versions
 from minrl.records.directory import TrialIdentity
 from minrl.records.evaluation import Evaluation
 from minrl.records.plan import EMPTY_PLAN, Plan, PlanEntry, read_plan
@@ -114,9 +115,12 @@ def with_id(trial: PlannedTrial, trial_id: str) -> PlannedTrial:
 
 def with_recipe(trial: PlannedTrial, recipe: Recipe) -> PlannedTrial:
     """The trial with other settings, and with the name and the base model that they give it."""
-    config, named = recipe.config, with_id(trial, name_trial(recipe))
-    base = trial.trainer.find_inputs(config, trial.identity.variant).name_base_model()
-    return replace(named, config=config, base=base, inputs=recipe.inputs, rules=recipe.rules)
+    config, files = recipe.config, trial.trainer.find_inputs(recipe.config, trial.identity.variant)
+    private = files.list_private_versions() if recipe.inputs else ()
+    named = with_id(
+        trial, name_trial(replace(recipe, inputs=mask_versions(recipe.inputs, private)) if private else recipe)
+    )
+    return replace(named, config=config, base=files.name_base_model(), inputs=recipe.inputs, rules=recipe.rules)
 
 
 def expand_to_trials(

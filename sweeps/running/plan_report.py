@@ -57,7 +57,7 @@ def build_plan_report(sweep: PlannedSweep, options: RunOptions) -> PlanReport:
     description = counts = ""
     with warn_on_error("the list of changes"):
         changes = list_plan_changes(sweep)
-        review = review_edits(sweep, trains_here=not options.trains_elsewhere)
+        review = review_edits(sweep, options)
         lines += [*format_changes(changes), *describe_edits(review, sweep.matches)]
         counts = count_changes(changes, review.newly_accepted)
     with warn_on_error("the description of the sweep"):

@@ -10,6 +10,7 @@ from minrl.records.looks import list_earlier_looks, list_trial_ids
 from minrl.records.plan import EMPTY_PLAN, Plan, get_sweep_id, list_submission_files, parse_submission_number, read_plan
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.records.search import select_needed_trials
+from minrl.sweeps.planning.code import get_files_key
 from minrl.sweeps.planning.evaluations import build_evaluations_entry
 from minrl.sweeps.planning.plan_settings import build_plan_settings
 from minrl.sweeps.planning.retraining import list_retrainings
@@ -44,7 +45,11 @@ def _build_plan_from_file(sweep: PlannedSweep, options: RunOptions, description:
         plan["evaluations"] = build_evaluations_entry(sweep.evaluations)
     if retrainings := list_retrainings(previous, trials):
         plan["retrainings"] = retrainings
-    review_edits(sweep, trains_here=not options.trains_elsewhere).add_to_plan(plan)
+    by_files = {get_files_key(trial): trial for trial in trials}.values()
+    private = {version for trial in by_files for version in trial.files.list_private_versions()}
+    if private := private.union((previous or EMPTY_PLAN).get("private_versions", ())):
+        plan["private_versions"] = sorted(private)
+    review_edits(sweep, options).add_to_plan(plan)
     plan["scheduling"] = describe_scheduling(spec)
     if defaults := {trial.identity.trial_id: own for trial in trials if (own := _list_function_defaults(trial))}:
         plan["function_defaults"] = defaults
@@ -58,7 +63,7 @@ def _build_plan_from_file(sweep: PlannedSweep, options: RunOptions, description:
     plan |= {"settings": build_plan_settings(trials), "of": description, "looks": list(looks)}
     if tried := list_tried_cells(sweep.history, trials, sweep.list_archived().values()):
         plan["tried"] = tried
-    if find_secrets(plan):
+    if find_secrets(plan) or any(trial.code or trial.private_files for trial in trials):  # code may read private files
         plan["private_key"] = (previous or EMPTY_PLAN).get("private_key") or read_mask_key()
     shown = list_trial_ids(select_needed_trials(previous or EMPTY_PLAN, sweep.sweep_dir))
     shown |= {row.trial_id for row in sweep.needed_rows}

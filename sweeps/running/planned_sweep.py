@@ -34,12 +34,14 @@ from minrl.sweeps.planning.matching import (
     reject_hidden_edits,
     reject_old_training,
 )
+from minrl.sweeps.planning.present_project import PresentProject, Scope
 from minrl.sweeps.planning.retraining import RETRAIN, add_retired_relatives, list_resumed_retraining, replace_trials
 from minrl.sweeps.planning.sameness import TrialComparer
 from minrl.sweeps.planning.search import SearchState, follow_search
 from minrl.sweeps.planning.search_terms import TrialEnd
 from minrl.sweeps.planning.trials import PlannedTrial, build_plan, build_plan_entries, with_id
 from minrl.sweeps.planning.work_sources import FinishedElsewhere, WorkSource
+from minrl.sweeps.running.options import RunOptions
 from minrl.sweeps.storage.interface import Storage
 from minrl.sweeps.storage.other_sweeps import OtherSweepTrial, find_finished_elsewhere
 from minrl.sweeps.storage.presence import list_live_workers
@@ -84,6 +86,11 @@ class PlannedSweep:
     def matches(self) -> list[MatchedTrial]:
         """The record of each trial, with its state when this was first asked for."""
         return [MatchedTrial(trial, row) for trial, row in zip(self.trials, self.read_rows(), strict=True)]
+
+    @cached_property
+    def project(self) -> PresentProject:
+        """The user's files, as they were when first asked for."""
+        return PresentProject()
 
     @property
     def rows(self) -> list[TrialRow]:
@@ -211,7 +218,7 @@ def match_sweep(
     if not choices.only_evaluates:
         reject_old_training(spec, selected, history.sweep_dir, has_file=choices.single is None)
     if choices.accept_edits:
-        review_edits(sweep, trains_here=True)  # rejects a name that no trial has used
+        review_edits(sweep, RunOptions())  # rejects a name that no trial has used
     return sweep
 
 
@@ -225,7 +232,7 @@ def attach_evaluations(sweep: PlannedSweep, storage: Storage, missing: list[str]
     trials = []
     known_by_trial = [_list_results(match) for match in sweep.matches]
     outputs = {name for known in known_by_trial for result in known for name in result.files.written}
-    present = PresentFiles(sweep.trials[0].files.root, outputs)
+    present = PresentFiles(sweep.trials[0].files.folder, outputs)
     for match, planned, known in zip(sweep.matches, by_trial, known_by_trial, strict=True):
         trial, folder = match.trial, match.trained_folder
         has_weights = not match.is_trained or (folder is not None and storage.has_saved_models(folder))
@@ -262,7 +269,7 @@ def _retrain_chosen_trials(
 
 def _has_edited_files(sweep: PlannedSweep, rows: Sequence[TrialRow]) -> bool:
     """Libraries and GPUs do not count, because they may differ between the machines of one retraining."""
-    differing = review_edits(sweep, trains_here=False).differing
+    differing = review_edits(sweep, RunOptions()).differing
     origins = {row.path.name: read_origin(row.path) for row in rows if row.path.name in differing}
     return any(origin and set(differing[name]) - origin.setup.keys() for name, origin in origins.items())
 
@@ -302,19 +309,16 @@ def _reuse_finished_trials(sweep: PlannedSweep, stored: Sequence[StoredTrial]) -
     return replace(sweep, trials=[replace(trial, elsewhere=work.get(trial.identity.trial_id)) for trial in named])
 
 
-def review_edits(sweep: PlannedSweep, trains_here: bool) -> EditReview:
-    """Compares the origins of the trials that stay, or that are reused, with the present project.
-
-    trains_here: the remaining trials get the libraries of this machine.
-    """
+def review_edits(sweep: PlannedSweep, options: RunOptions) -> EditReview:
+    """Compares the origins of the trials that stay, or that are reused, with the present project."""
     kept = []
     for match in sweep.matches:
         if (origin := match.read_origin()) is not None:
             other_plan = None if match.trial.elsewhere is None else match.trial.elsewhere.plan
             kept.append(KeptTrial(match.trial, origin, match.is_trained, read_accepted_edits(other_plan)))
-    accepted = sweep.choices.accept_edits
-    compares_libraries = bool(accepted) or (trains_here and bool(sweep.to_train))
-    return ProjectEdits(sweep.history, sweep.spec.folder, accepted).review(sweep.trials, kept, compares_libraries)
+    edits = ProjectEdits(sweep.history, sweep.spec.folder, sweep.choices.accept_edits, sweep.project)
+    scope = Scope(bool(sweep.to_train), has_libraries=not options.trains_elsewhere, has_variables=not options.address)
+    return edits.review(sweep.trials, kept, scope)
 
 
 def describe_resumed_retraining(sweep: PlannedSweep) -> Iterator[str]:

@@ -29,6 +29,7 @@ from minrl.sweeps.planning.choices import PlanChoices
 from minrl.sweeps.planning.edits import KeptTrial, ProjectEdits
 from minrl.sweeps.planning.evaluation_edits import name_evaluation
 from minrl.sweeps.planning.history import StoredTrial, SweepHistory, read_stored_trial
+from minrl.sweeps.planning.present_project import Scope
 from minrl.sweeps.planning.sameness import read_stored_recipe
 from minrl.sweeps.planning.trials import PlannedTrial, with_recipe
 from minrl.sweeps.running.planned_sweep import PlannedSweep, match_sweep
@@ -146,7 +147,7 @@ def _list_edited_files(stored: StoredTrial, trial: PlannedTrial, edits: ProjectE
     origin = read_origin(stored.folder)
     if origin is None or not has_custom_code(trial.config):
         return []
-    review = edits.review([trial], [KeptTrial(trial, origin, is_finished=False)], compares_libraries=False)
+    review = edits.review([trial], [KeptTrial(trial, origin, is_finished=False)], Scope(trains=False))
     root = find_project_root(get_code_folder())
     compared = {name_project_file(path, root) for path in list_custom_source_files(trial.config)} | origin.setup.keys()
     return [name for name in review.differing.get(trial.directory, ()) if name not in compared]

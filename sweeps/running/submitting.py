@@ -41,7 +41,7 @@ from minrl.trainer.recording.project_files import find_project_root
 
 AUTHOR_VARIABLE = "MINRL_AUTHOR"  # `minrl submit` sends the result of `describe_author` to the cluster
 # Entries of the plan that may differ between machines and releases, and that change nothing once all trials have ended.
-_ONLY_FOR_JOBS = ("settings", "scheduling", "private_key", "of", "code_hash", "format")
+_ONLY_FOR_JOBS = ("settings", "scheduling", "private_key", "private_versions", "of", "code_hash", "format")
 
 
 class Turn(NamedTuple):

@@ -82,14 +82,16 @@ def _list_inputs(plan: Plan) -> list[str]:
 
 
 def _collect_code(archive: Path, runs: Runs, spec: SweepSpec) -> dict[str, bytes]:
-    """The code by its path in the project. Of a file with several versions, that of the newest trial."""
+    """The code by its path in the project. Of a file with several versions, that of the newest training."""
     trial_ids, times = runs.read_column("trial_id"), runs.read_column("started")
     started = {str(trial_id)[:8]: time for trial_id, time in zip(trial_ids, times, strict=True)}
     by_trial = read_trial_code(archive, runs.sweep)
-    trials = sorted((folder for folder in by_trial if folder[-8:] in started), key=lambda folder: started[folder[-8:]])
+    trials = sorted(
+        (key for key in by_trial if key[0][-8:] in started), key=lambda key: (not key[1], started[key[0][-8:]])
+    )
     named = [path for name in spec.code_names for path in _list_module_paths(name.partition(":")[0])]
     code: dict[str, bytes] = {}
-    for files in (by_trial[folder] for folder in trials):
+    for files in (by_trial[key] for key in trials):
         root = _find_common_folder(files, named)
         code |= {(root / path).as_posix(): content for path, content in files.items()}
     return dict(sorted(code.items()))

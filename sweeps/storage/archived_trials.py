@@ -20,6 +20,7 @@ from minrl.config import TrialConfig
 from minrl.config.compose import flatten_config
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.core.private_versions import key_version
 from minrl.core.values import join_truncated, pluralize
 from minrl.records.environment import TrialEnvironment
 from minrl.records.hidden_edits import find_hidden_edits
@@ -84,7 +85,7 @@ class ArchivedTrial:
 
 
 def list_read_files(logged: LoggedEvaluation) -> ResultFiles:
-    return ResultFiles(dict(logged.files), is_archived=bool(logged.files))
+    return ResultFiles(dict(logged.files), logged.written, is_archived=bool(logged.files))
 
 
 def select_archived(trials: Sequence[PlannedTrial]) -> dict[str, ArchivedTrial]:
@@ -138,6 +139,8 @@ def _list_obstacles(archived: ArchivedTrial, trial: PlannedTrial) -> list[str]:
     label = files.describe_label()
     if not recipe.inputs and archived.origin is not None and has_present_inputs(archived.origin, trial):
         recipe = replace(recipe, inputs={**trial.inputs, **label})
+    plain = {key_version(digest): digest for digest in trial.inputs.values()}
+    recipe = replace(recipe, inputs={name: plain.get(digest, digest) for name, digest in recipe.inputs.items()})
     obstacles = list_reuse_obstacles(recipe, trial)
     if archived.row["state"] not in keys.ENDED:
         obstacles.append(f"the state {archived.row['state']}")

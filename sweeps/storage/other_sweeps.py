@@ -13,7 +13,7 @@ from minrl.records.plan import Plan, PlanEntry, list_sweep_folders, make_cell_ke
 from minrl.sweeps.planning.evaluations import list_known_results
 from minrl.sweeps.planning.history import StoredTrial, SweepHistory, read_stored_trial
 from minrl.sweeps.planning.ledger import read_trial_rows
-from minrl.sweeps.planning.sameness import list_reuse_obstacles, read_stored_recipe
+from minrl.sweeps.planning.sameness import has_run_in_other_folder, list_reuse_obstacles, read_stored_recipe
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.planning.work_sources import WorkSource
 from minrl.trainer.evaluation.planned import KnownResult
@@ -68,7 +68,8 @@ def find_finished_elsewhere(
             if (stored := read_stored_trial(folder / entry["directory"])) is None:
                 continue
             recipe = read_stored_recipe(stored)
-            if same := [trial for trial in similar if not list_reuse_obstacles(recipe, trial)]:
+            same = [trial for trial in similar if not list_reuse_obstacles(recipe, trial)]
+            if same and not has_run_in_other_folder(stored.folder, same[0]):
                 [row] = read_trial_rows(folder, [entry])
                 if row.is_trained and not row.is_outdated and not row.is_damaged:
                     found[same[0].directory] = stored

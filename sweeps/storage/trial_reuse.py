@@ -21,6 +21,7 @@ from minrl.sweeps.planning.ledger import (
     list_trial_folders,
     read_trial_rows,
 )
+from minrl.sweeps.planning.sameness import has_run_in_other_folder
 from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.storage.shared_folder import SharedFolder
 from minrl.trainer.recording.base_model import find_recorded_base_id
@@ -55,6 +56,8 @@ def _is_reusable_for(row: TrialRow, trial: PlannedTrial) -> bool:
     if row.is_damaged:
         return False
     if not row.is_trained or row.is_outdated or 0 < trial.config.trainer.steps < row.step:
+        return False
+    if has_run_in_other_folder(row.path, trial):
         return False
     record = TrialRecord(row.path)
     recipe = trial.trainer.find_inputs(record.config(), row.variant).read_recipe(record.environment())

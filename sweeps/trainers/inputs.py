@@ -16,6 +16,7 @@ from minrl.records.environment import TrialEnvironment
 from minrl.records.file_changes import FileChanges
 from minrl.trainer.recording.project_files import find_project_root
 from minrl.trainer.recording.recipes import Recipe
+from minrl.trainer.recording.told_inputs import Command
 
 LABEL_INPUT = "the label of the variant"  # among the hashes of a trial that reads it
 
@@ -55,9 +56,9 @@ class TrialInputs(ABC):
     def list_named_files(self) -> list[Path]:
         """Those that the sweep file names, also for its later work, apart from modules and `describe_setup`."""
 
-    def list_named_folders(self) -> list[Path]:
-        """They count as a whole if minrl cannot see which files the trial reads."""
-        return []
+    def describe_commands(self) -> tuple[Command, Command] | None:
+        """Those that train and evaluate, if its origin has the whole project."""
+        return None
 
     @abstractmethod
     def list_copied_files(self) -> list[Path]:
@@ -80,6 +81,10 @@ class TrialInputs(ABC):
     def name_base_model(self) -> str:
         """The id of the model that minrl prepares for the trial; empty for none."""
         return ""
+
+    @abstractmethod
+    def list_private_versions(self) -> list[str]:
+        """Those of the hashes of its named files that must stay in the runs folder."""
 
     @abstractmethod
     def hash_uncopied(self, code: CodeCopy, has_private_code: bool) -> dict[str, str]:

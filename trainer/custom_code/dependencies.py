@@ -21,8 +21,10 @@ from minrl.core.code_copy import (
 )
 from minrl.core.errors import ConfigError
 from minrl.core.file_hashes import hash_files, list_files_recursively
+from minrl.core.file_versions import VERSION_DIGITS
 from minrl.core.notes import print_note_once
 from minrl.core.package import OWN, PACKAGES
+from minrl.records.copy_rules import find_guessable_files
 from minrl.trainer.custom_code.loading import (
     find_module_file,
     get_code_search_folder,
@@ -201,6 +203,14 @@ def hash_parameter_files(config: TrialConfig) -> dict[str, str]:
         key: hashlib.sha256(repr(sorted(hash_files(files).items())).encode()).hexdigest()
         for key, files in _iter_files_by_parameter(config)
     }
+
+
+def hash_private_parameter_files(config: TrialConfig) -> list[str]:
+    """The private versions among `hash_parameter_files`."""
+    by_key = {key: files.values() for key, files in _iter_files_by_parameter(config)}
+    private = [key for key, files in by_key.items() if find_guessable_files(files, Path.cwd())]
+    hashes = hash_parameter_files(config) if private else {}
+    return sorted(hashes[key][:VERSION_DIGITS] for key in private)
 
 
 def list_parameter_files(config: TrialConfig) -> list[Path]:

@@ -25,6 +25,7 @@ from minrl.core.file_versions import (
     read_file_version,
     read_versioned_content,
 )
+from minrl.core.no_inputs import list_machine_caches
 from minrl.core.package import OWN
 from minrl.trainer.custom_code.file_mentions import LibraryCallWatcher, list_files_of_process
 
@@ -49,7 +50,7 @@ class FileRead(NamedTuple):
 # By the file of each custom module: that file, and those that its code has read.
 recorded_reads: dict[str, dict[str, FileRead]] = {}
 _listings: dict[str, dict[str, list[str]]] = {}  # by module: the entries of each folder when it first listed them
-_written: OrderedDict[str, None] = OrderedDict()  # by custom code; the oldest come first
+_written: OrderedDict[str, bool] = OrderedDict()  # by custom code, and whether it was new. The oldest come first
 
 
 @cache
@@ -96,8 +97,9 @@ def list_listed_folders() -> dict[str, list[str]]:
     return {path: names for module in imported & _listings.keys() for path, names in _listings[module].copy().items()}
 
 
-def list_outputs() -> list[str]:
-    return list(_written.copy())
+def list_outputs() -> dict[str, bool]:
+    """The files that custom code has written, and whether it has created each."""
+    return dict(_written.copy())
 
 
 def _list_imported_files() -> set[str]:
@@ -150,7 +152,7 @@ def _record_event(event: str, arguments: tuple[Any, ...], frame: FrameType) -> N
     if (path := _find_recorded_path(name, is_database)) is None:
         return
     if event == "os.rename" or (not os.path.exists(path) if is_database else _opens_for_writing(arguments[2])):
-        _record_write(path)
+        _record_write(path, is_new=not os.path.exists(path))
     elif path not in _written:
         _record_read(recorded_reads[module], path, is_database)
 
@@ -160,7 +162,7 @@ def _record_child_access(reads: dict[str, FileRead], access: ChildAccess) -> Non
     if _is_library(access.path) or (path := _find_recorded_path(access.path, is_database)) is None:
         return
     if access.kind == "write" or (access.stamp is None and access.path == path and is_database):
-        _record_write(path)
+        _record_write(path, is_new=True)
     elif path in _written:
         return
     elif is_database or access.stamp == read_file_stamp(path) or find_copied_source(path) is not None:
@@ -186,14 +188,18 @@ def _record_mention(module: str, file: str) -> None:
 
 
 def _find_recorded_path(name: str, is_database: bool) -> str | None:
-    """The absolute path; None for a hidden file, or one of the system."""
+    """The absolute path; None for a hidden file, or one of the system or of a library's cache."""
     path = os.path.abspath(unquote(urlsplit(name).path) if is_database and name.startswith("file:") else name)
-    is_system = path.startswith(_SYSTEM_FOLDERS) and not path.startswith(os.getcwd() + os.sep)
-    return None if is_system or os.path.basename(path).startswith(".") else path
+    project = os.getcwd() + os.sep
+    is_system = path.startswith(_SYSTEM_FOLDERS) and not path.startswith(project)
+    is_cache = any(
+        path.startswith(cache) and not project.startswith(cache) for cache in list_machine_caches(os.environ)
+    )
+    return None if is_system or is_cache or os.path.basename(path).startswith(".") else path
 
 
-def _record_write(path: str) -> None:
-    _written[path] = None
+def _record_write(path: str, is_new: bool) -> None:
+    _written.setdefault(path, is_new)
     _written.move_to_end(path)
     if len(_written) > MAX_FILES:
         _written.popitem(last=False)

@@ -13,9 +13,12 @@ from minrl.config.choices import GeneratorBackend
 from minrl.core.errors import ConfigError
 from minrl.core.file_hashes import hash_json
 from minrl.core.masking import mask_certain_secrets
+from minrl.core.private_hash import hash_privately
+from minrl.core.private_versions import mask_versions
 from minrl.records.evaluation import Evaluation, Grader, NamedEvaluation
 from minrl.records.planned_results import make_result_key
 from minrl.records.upgrade import upgrade_evaluation_settings
+from minrl.trainer.custom_code.dependencies import hash_private_parameter_files
 from minrl.trainer.custom_code.task_loading import canonical_task_name, import_task_class
 from minrl.trainer.evaluation.named import override_evaluation, resolve_evaluation, unify_setting_names
 from minrl.trainer.evaluation.result_files import PresentFiles, ResultFiles
@@ -97,7 +100,7 @@ def plan_evaluation_of_trial(named: NamedEvaluation, trial: Recipe) -> PlannedEv
         named.inputs,
         named.left_out,
         named.is_added,
-        key=make_result_key(measured),
+        key=make_result_key(mask_versions(measured, hash_private_parameter_files(value.apply_to(trial.config)))),
         value=value,
         measured=measured,
     )
@@ -118,7 +121,9 @@ def adopt_stored_key(
     edits = {result.key: present.find_edits(result.files) for result in same}
     if valid := [key for key, edited in edits.items() if not edited]:
         return replace(planned, key=planned.key if planned.key in valid else valid[0])
-    return replace(planned, key=f"{plain_key}{_SUFFIX_SIGN}{hash_json(edits)}") if edits else planned
+    is_private = any(result.files.private for result in same)
+    suffix = hash_privately(hash_json(edits), 16) if is_private else hash_json(edits)
+    return replace(planned, key=f"{plain_key}{_SUFFIX_SIGN}{suffix}") if edits else planned
 
 
 def _remove_suffix(key: str) -> str:

@@ -20,6 +20,7 @@ from minrl.trainer.custom_code.dependencies import (
     FILE_KEY_PREFIX,
     hash_helper_modules,
     hash_parameter_files,
+    hash_private_parameter_files,
     iter_nested_strings,
 )
 from minrl.trainer.custom_code.static_analysis import hash_indirect_imports
@@ -76,7 +77,8 @@ def list_data_paths(config: TrialConfig) -> dict[str, Path]:
 def input_hashes_entry(config: TrialConfig) -> TrialEnvironment:
     """The entry for the environment.json of a new trial, if it has any inputs."""
     input_hashes = hash_trial_inputs(config)
-    return {"inputs": {"hashes": input_hashes}} if input_hashes else {}
+    entry: TrialEnvironment = {"inputs": {"hashes": input_hashes}} if input_hashes else {}
+    return {**entry, "private_versions": private} if (private := hash_private_parameter_files(config)) else entry
 
 
 def find_changed_inputs(environment: TrialEnvironment, config: TrialConfig, history: FileChanges) -> list[str]:

@@ -2,33 +2,37 @@
 
 import os
 import sys
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 
 from minrl.config import ModelConfig, TrialConfig
 from minrl.config.choices import EngineBackend, GeneratorBackend
+from minrl.config.compose import flatten_config
 from minrl.config.hub import find_cached_model_commit
 from minrl.config.machine import find_local_model_folder
 from minrl.core.file_versions import (
     VERSION_DIGITS,
     read_file_stamp,
     read_file_version,
-    read_file_versions,
 )
 from minrl.core.gpus import read_visible_gpus
+from minrl.records.copy_rules import find_guessable_files
 from minrl.records.directory import TrialRecord
 from minrl.records.origin import (
+    ORIGIN_FORMAT,
+    SWEEP_FOLDER,
     UNKNOWN_VERSION,
     Origin,
+    Output,
     hash_entry_names,
     read_origin,
     start_histories,
     write_origin,
 )
 from minrl.records.origin_differences import GPU_TYPE
-from minrl.records.repository import read_repository_commit
+from minrl.records.repository import list_tracked_files, read_repository_commit
 from minrl.trainer.custom_code.dependencies import list_custom_source_files, list_parameter_files
 from minrl.trainer.custom_code.file_reads import (
     FileRead,
@@ -43,15 +47,16 @@ from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.recording.content_hashes import pretrained_model_hash
 from minrl.trainer.recording.data_versions import hash_datasets
 from minrl.trainer.recording.environment import find_package_version, list_gpu_names
-from minrl.trainer.recording.packages import SiteFolder, list_own_sites, read_package_versions
+from minrl.trainer.recording.packages import Environments
 from minrl.trainer.recording.project_files import (
-    ProjectFile,
+    CONFIG_SUFFIXES,
+    SCRIPT_SUFFIXES,
     ProjectLinks,
     find_project_root,
-    is_script,
+    locate_project_file,
     name_project_file,
-    read_named_folders,
 )
+from minrl.trainer.recording.variables import Variables
 
 MAX_VERSIONS = 3  # of one file in a trial. A file that changes more often is probably written by a subprocess
 _COMMON_LIBRARIES = ("torch", "transformers", "peft", "flash-attn", "math-verify", "reasoning-gym", "verifiers")
@@ -91,9 +96,12 @@ class OriginRecorder:
     def __init__(self, record: TrialRecord, config: TrialConfig, step: int) -> None:
         self._record, self._has_custom_code = record, has_custom_code(config)
         self._root = find_project_root(get_code_folder())
+        self._config, self._variables = config, Variables([self._root, get_code_folder()])
+        self._name_file = cache(partial(name_project_file, root=self._root))
         self._names: dict[str, str] = {}
+        self._described: set[tuple[str, str]] = set()  # the names and versions that `_describe_new_files` has had
         self._links = ProjectLinks(self._root) if self._has_custom_code else None
-        self._get_site = cache(SiteFolder)
+        self._environments = Environments(self._root)
         # Compiled code may read or write the files in parameters, which no event shows.
         paths = map(os.path.abspath, list_parameter_files(config) if self._has_custom_code else ())
         self._declared = {
@@ -108,7 +116,9 @@ class OriginRecorder:
         self._libraries = setup.keys()
         sources = list_custom_source_files(config) if self._has_custom_code else ()
         named = frozenset(name_project_file(path, self._root) for path in (*sources, *self._declared))
-        started = Origin(setup=start_histories(setup), commits=list_commits(self._root), named=named)
+        started = Origin(
+            setup=start_histories(setup), commits=list_commits(self._root), named=named, format=ORIGIN_FORMAT
+        )
         self.origin = (read_origin(record.path) or Origin()).rewind(step).extend(step, started)
         write_origin(record, self.origin)
 
@@ -119,7 +129,7 @@ class OriginRecorder:
         versions, changed, gone = {}, dict[str, str](), set()
         files = list_loaded_files()
         for path, read in (self._declared | files).items():
-            name = self._names[path] = self._names.get(path) or name_project_file(path, self._root)
+            name = self._names[path] = self._name_file(path)
             stamp = read_file_stamp(path)
             is_temporary = stamp is None and not path.endswith(".py") and not self.origin.files.get(name)
             if is_temporary or is_written_by_custom_code(path):
@@ -130,14 +140,20 @@ class OriginRecorder:
                 versions[name] = read.version
                 changed |= {name: UNKNOWN_VERSION} if read.is_database and stamp != read.stamp else {}
         gone |= {name for path, name in self._names.items() if is_written_by_custom_code(path)}
-        packages = dict.fromkeys(self._list_packages(list_imported_names(files)), ("",))
-        setup = start_histories(read_package_versions(packages, self._root, self._get_site))
+        imported = self._environments.find_packages(list_imported_names(files), ())
+        packages = {name: sites for name, sites in imported.items() if name not in self._libraries}
+        setup = start_histories(self._environments.read_versions(packages))
         versions = self._links.add_aliases({name: versions[name] for name in versions.keys() - changed}) | versions
         loaded = Origin(
             start_histories(versions), setup, possible_outputs=frozenset(changed), changed=changed, packages=packages
         )
         origin = self.origin.extend(step, loaded).extend(step, self._describe_listed_folders())
         origin = replace(origin, files={name: history for name, history in origin.files.items() if name not in gone})
+        paths = {name: path for path, name in self._names.items() if name in origin.files and name in versions}
+        if new := {name: path for name, path in paths.items() if (name, versions[name]) not in self._described}:
+            self._described.update((name, versions[name]) for name in new)
+            origin = origin.extend(step, self._describe_new_files(origin, new))
+        origin = origin.extend(step, self._describe_outputs())
         if origin != self.origin:
             self.origin = origin
             write_origin(self._record, origin)
@@ -156,37 +172,41 @@ class OriginRecorder:
             listed=frozenset(folders),
         )
 
-    def _list_packages(self, imported: set[str]) -> list[str]:
-        """The installed packages with these top-level names, besides the trainer's own libraries."""
-        sites, names = map(self._get_site, list_own_sites()), imported - {"minrl"}
-        return sorted(
-            {package for site in sites for name in names for package in site.list_packages(name)} - self._libraries
-        )
+    def _describe_new_files(self, origin: Origin, paths: Mapping[str, str]) -> Origin:
+        """What follows from files that the trial has just loaded, or loaded again. paths: by their names."""
+        data = {name: path for name, path in paths.items() if not name.endswith((*SCRIPT_SUFFIXES, *CONFIG_SUFFIXES))}
+        tracked = list_tracked_files(self._root) if data else frozenset()
+        untracked = frozenset(data.keys() - tracked - origin.setup.keys())
+        variables = describe_variables(self._config, origin, self._root, self._variables)
+        guessable = set(find_guessable_files(paths.values(), self._root))
+        versions = {
+            origin.files[name][-1][1] for name in paths.keys() - origin.setup.keys() if paths[name] in guessable
+        }
+        found = Origin(variables=start_histories(variables), untracked=untracked)
+        return found.with_private(versions | self._variables.private)
+
+    def _describe_outputs(self) -> Origin:
+        """Temporary files are left out."""
+        outputs = {path: is_new for path, is_new in list_outputs().items() if os.path.isfile(path)}
+        sweep_dir = os.path.join(os.path.abspath(self._record.path.parent), "")
+        kinds = {path: Output.created if is_new else Output.changed for path, is_new in outputs.items()}
+        return Origin(outputs={self._name_file(path): kinds[path] for path in kinds if not path.startswith(sweep_dir)})
 
 
-def describe_project(
-    root: Path, named: Collection[Path], files: Mapping[str, ProjectFile]
-) -> tuple[Origin, dict[str, ProjectFile]]:
-    """The origin of a trial whose reads minrl cannot see, and the files in it.
+def name_sweep_folder(folder: Path, root: Path) -> str:
+    """The version of `SWEEP_FOLDER`."""
+    return os.path.relpath(os.path.realpath(folder), root)
 
-    named: the files and folders that it names. files: those of `read_project_files`.
+
+def describe_variables(config: TrialConfig, origin: Origin, root: Path, variables: Variables) -> dict[str, str]:
+    """`Origin.variables` for minrl's trainer, if its code has loaded the files of `origin`.
+
+    The sweep's folder counts only if that code reads further files, which may be others in another folder.
     """
-    found = {**files, **read_named_folders(root, named)}
-    names = {name_project_file(path, root): str(path) for path in named if not path.is_dir()}
-    versions = read_file_versions(names.values())
-    for name, path in names.items():
-        if (version := versions[path]) is not None:
-            is_users = found[name].is_users if name in found else is_script(Path(path))
-            found[name] = ProjectFile(version, read_file_stamp(path), is_users)
-    origin = Origin(
-        start_histories({name: file.version for name, file in found.items()}),
-        start_histories({name: version for name in LIBRARIES if (version := find_package_version(name))}),
-        is_whole_project=True,
-        named=frozenset(names),
-        possible_outputs=frozenset(name for name, file in found.items() if not file.is_users),
-        lacks_git=True,
-    )
-    return origin, found
+    paths = (locate_project_file(name, root) for name in origin.files)
+    found = variables.describe_code(paths, flatten_config(config).values())
+    reads_files = not origin.files.keys() <= origin.named
+    return found | ({SWEEP_FOLDER: name_sweep_folder(get_code_folder(), root)} if reads_files else {})
 
 
 def list_commits(root: Path) -> tuple[str, ...]:

@@ -2,16 +2,17 @@
 
 import base64
 import hashlib
+import json
 import os
 import re
 import sys
 from collections import defaultdict
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from functools import cache, cached_property
 from pathlib import Path
 
 from minrl.core.file_versions import add_version_detail, hash_content, read_file_stamp
-from minrl.trainer.recording.project_files import locate_project_file
+from minrl.trainer.recording.project_files import locate_project_file, name_project_file
 
 _SITE_PATH = re.compile(r"(.*?/(?:site|dist)-packages)/([^/]+)")
 _METADATA_FOLDER = re.compile(r"([^-]+)(?:-.*)?\.(?:dist|egg)-info")
@@ -34,6 +35,10 @@ class SiteFolder:
     def list_packages(self, entry: str) -> list[str]:
         """The packages that have installed this file or folder at the top. A namespace has several."""
         return self._packages_by_entry.get(entry.partition(".")[0], [])
+
+    def find_editable_folder(self, package: str) -> str | None:
+        source = json.loads(_read_text(self._metadata_folders[package] / "direct_url.json") or "{}")
+        return str(Path.from_uri(source["url"])) if source.get("dir_info", {}).get("editable") else None
 
     def _read_version(self, package: str) -> str | None:
         if (folder := self._metadata_folders.get(package)) is None:
@@ -69,20 +74,61 @@ class SiteFolder:
         return packages
 
 
-def read_package_versions(
-    packages: Mapping[str, Collection[str]], root: Path, get_site: Callable[[str], SiteFolder]
-) -> dict[str, str]:
-    """The present versions of `Origin.packages`, except for those that are not on this machine."""
-    versions = {}
-    for name, folders in packages.items():
-        paths = [locate_project_file(folder, root) for folder in folders if folder]
-        own = list_own_sites() if "" in folders else []
-        package = name.partition(" ")[0]
-        found = [get_site(path).read_version(package) for path in paths]
-        found.append(next(filter(None, (get_site(path).read_version(package) for path in own)), None))
-        if any(found):
-            versions[name] = " and ".join(sorted(set(filter(None, found))))
-    return versions
+class Environments:
+    """The packages next to minrl, and those of other Python environments. root: that of the project."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        self.get_site = cache(SiteFolder)
+
+    def _list_sites(self, environments: Iterable[str]) -> dict[str, str]:
+        """Each folder site-packages, with the name of its environment. That of minrl's own is empty."""
+        named = {
+            str(site): name_project_file(environment, self._root)
+            for environment in sorted(environments)
+            for site in Path(environment).glob("lib/python*/site-packages")
+        }
+        others = {site: name for site, name in named.items() if not self.get_site(site).is_minrls}
+        return others | dict.fromkeys(list_own_sites(), "")
+
+    def find_packages(self, names: Iterable[str], environments: Iterable[str]) -> dict[str, tuple[str, ...]]:
+        """`Origin.packages` for these top-level names. Each named environment has its own, so variants may differ."""
+        found: dict[str, tuple[str, ...]] = {}
+        entries = {name.replace("-", "_") for name in names} - {"minrl"}
+        for site, place in self._list_sites(environments).items():
+            for package in {package for entry in entries for package in self.get_site(site).list_packages(entry)}:
+                folder = name_project_file(site, self._root) if place else ""
+                found[f"{package} in {place}" if place else package] = (folder,)
+        return dict(sorted(found.items()))
+
+    def list_editable_folders(self, name: str, environments: Iterable[str]) -> list[str]:
+        """Where the code of this top-level name may be, if its package is installed in editable mode."""
+        sites = map(self.get_site, self._list_sites(environments))
+        folders = (site.find_editable_folder(package) for site in sites for package in site.list_packages(name))
+        return [os.path.join(folder, inner) for folder in filter(None, folders) for inner in ("", "src")]
+
+    def read_versions(self, packages: Mapping[str, Collection[str]]) -> dict[str, str]:
+        """The present versions of `Origin.packages`, except for those that are not on this machine."""
+        versions = {}
+        for name, folders in packages.items():
+            paths = [locate_project_file(folder, self._root) for folder in folders if folder]
+            own = list_own_sites() if "" in folders else []
+            package = name.partition(" ")[0]
+            found = [self.get_site(path).read_version(package) for path in paths]
+            found.append(next(filter(None, (self.get_site(path).read_version(package) for path in own)), None))
+            if any(found):
+                versions[name] = " and ".join(sorted(set(filter(None, found))))
+        return versions
+
+
+def find_environment(path: str, root: Path) -> str | None:
+    """The Python environment that is or has this path. One that contains the project does not count."""
+    for folder in (Path(path), *Path(path).parents):
+        if root.is_relative_to(folder):
+            break
+        if any(os.path.exists(folder / name) for name in ("pyvenv.cfg", "conda-meta")):
+            return str(folder)
+    return None
 
 
 def list_own_sites() -> list[str]:

@@ -12,6 +12,7 @@ import torch
 from minrl.config import EngineConfig, TrialConfig, needs_base_training
 from minrl.config.machine import check_models_available, require_vllm_and_compilers
 from minrl.config.sampling import longest_response_limit
+from minrl.core.code_copy import read_source
 from minrl.core.errors import ConfigError
 from minrl.core.rollout import Problem
 from minrl.records.directory import (
@@ -19,7 +20,8 @@ from minrl.records.directory import (
     TrialRecord,
 )
 from minrl.records.reevaluation import choose_result_folder, list_missing_evaluations, read_average_power
-from minrl.trainer.custom_code.frozen_code import freeze_custom_code
+from minrl.records.source import write_grader_code
+from minrl.trainer.custom_code.frozen_code import freeze_custom_code, list_modules_and_scripts
 from minrl.trainer.custom_code.isolation import reset_custom_modules, seed_global_rngs
 from minrl.trainer.custom_code.task_loading import open_task
 from minrl.trainer.custom_code.task_protocols import Task
@@ -44,6 +46,7 @@ from minrl.trainer.evaluation.size import final_evaluation_size
 from minrl.trainer.recording.base_model import find_recorded_base_id
 from minrl.trainer.recording.content_hashes import weights_hash
 from minrl.trainer.recording.input_hashes import check_inputs_unchanged, find_changed_eval_inputs
+from minrl.trainer.recording.origin_recorder import get_code_folder
 from minrl.trainer.recording.trial_ids import base_model_hash
 from minrl.trainer.rewards.reward_functions import check_reward_functions
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
@@ -113,6 +116,9 @@ def evaluate_trial(record: TrialRecord, planned: PlannedEvaluation, bases_dir: P
             describe_files = partial(describe_loaded_files, each.config, record.path)
             evaluations.append(TrialEvaluation(value, models, each.problems, folder, size, describe_files))
         evaluate_trial_models(evaluations[0], evaluations[1:])
+        if planned.names_code:  # it has then run alone
+            code = {str(file): read_source(file) for file in list_modules_and_scripts(TrialConfig(task=config.task))}
+            write_grader_code(folder.path, code, get_code_folder())
 
 
 def _build_config(record: TrialRecord, planned: PlannedEvaluation) -> TrialConfig:

@@ -13,6 +13,7 @@ from minrl.config.compose import flatten_config, flatten_config_dict
 from minrl.config.run_names import build_run_description
 from minrl.core import keys
 from minrl.core.errors import DamagedError
+from minrl.core.file_hashes import hash_json
 from minrl.core.files import read_checksummed_json
 from minrl.core.masking import mask_digest, mask_for_name, mask_secrets
 from minrl.core.run_score import (
@@ -52,6 +53,7 @@ from minrl.records.tracking.sending import MAX_PARAM_LENGTH, LoggedMetricValue
 
 SAMPLES_TABLE, GROUPS_TABLE = "samples.json", "training_responses.json"
 BENCHMARKS_TABLE = "benchmark_responses.json"
+_MAX_FILES_LENGTH = 4000  # of the files of all results in a tag, which may have 8,000 characters
 _GROUPS_TABLE_STEPS = 5  # a browser loads the whole table
 _TABLE_COLUMNS = ["step", "problem_id", "prompt", "response", "answer", "verdict", "reward", "advantage", "kept"]
 _RESPONSE_COLUMNS = ["benchmark", "weights", "greedy", *_TABLE_COLUMNS[1:6], "score", "finish_reason", "tokens"]
@@ -246,8 +248,21 @@ def read_evaluation_tags(record: TrialRecord) -> dict[str, str]:
     named |= {
         label: {"settings": [], "fingerprint": "", "folder": NO_FOLDER} for label in labels if label not in results
     }
-    tags = {keys.TAG_EVALUATIONS: named, keys.TAG_REEVALUATION: read_replacing_eval_settings(record)}
-    return {tag: json.dumps(mask_secrets(content, keys.EVALUATIONS)) for tag, content in tags.items() if content}
+    named = mask_secrets(named, keys.EVALUATIONS)
+    max_length = _MAX_FILES_LENGTH // max(len(results), 1)
+    for name in named.keys() & results.keys():
+        named[name] |= _describe_result_files(results[name], max_length)
+    replacing = mask_secrets(read_replacing_eval_settings(record), keys.EVALUATIONS)
+    tags = {keys.TAG_EVALUATIONS: named, keys.TAG_REEVALUATION: replacing}
+    return {tag: json.dumps(content) for tag, content in tags.items() if content}
+
+
+def _describe_result_files(result: StoredResult, max_length: int) -> dict[str, Any]:
+    """One hash stands for files whose names do not fit into the tag."""
+    described = {key: entries for key, entries in result.describe_files().items() if entries}
+    if len(json.dumps(described)) <= max_length or not described:
+        return described
+    return {"files": [["the files that they read", hash_json(sorted(described.get("files", ())))]]}
 
 
 def _describe_result(name: str, result: StoredResult, record: TrialRecord) -> dict[str, Any]:

@@ -20,7 +20,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.masking import mask_secrets
 from minrl.core.nonfatal import warn_on_error
 from minrl.records.directory import LifecycleState, TrialRecord
-from minrl.records.masked_copies import mask_plan
+from minrl.records.masked_copies import mask_plan, mask_plan_versions
 from minrl.records.plan import Plan, get_sweep_id, read_sweep_id
 from minrl.records.repair import find_record_damage
 from minrl.records.source import TrialSource
@@ -89,7 +89,7 @@ def ensure_sweep_run(uri: str, sweep: str, plan: Plan, source: TrialSource | Non
         client.update_run(run_id, status="RUNNING")
         _describe_submission(client, run, mask_secrets(str(plan.get("of", ""))), source)
         apply_file_tags(client, run, plan.get("tags", {}))
-        _send_json(client, uri, run_id, mask_plan(plan), "plan.json")
+        _send_json(client, uri, run_id, mask_plan_versions(mask_plan(plan)), "plan.json")
         _mark_former_trials(client, trials, {str(trial["trial_id"]) for trial in plan.get("trials", ())})
         save_sweep_view(client, run, select_shown_trials(trials), list_planned_cells(plan))
     except store_error_types() as error:

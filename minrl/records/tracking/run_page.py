@@ -19,6 +19,7 @@ from minrl.core import keys
 from minrl.core.addresses import parse_sqlite_path
 from minrl.core.errors import DamagedError
 from minrl.core.masking import mask_secrets
+from minrl.core.private_versions import mask_versions
 from minrl.records.directory import ENDS_DIR, GROUPS_DIR, LifecycleState, MetricLine, TrialRecord
 from minrl.records.earlier_ends import list_earlier_end_steps
 from minrl.records.log import LOG_FILE
@@ -112,7 +113,7 @@ def _send_datasets(client: MlflowClient, run: Run, record: TrialRecord, source: 
         hashes = dict(source.inputs) if source else {}
     datasets: list[tuple[str, str, str, dict[str, Any]]] = [
         (label.removeprefix("task.params."), digest, "local", {"uri": label.rpartition("=")[2]})
-        for label, digest in hashes.items()
+        for label, digest in mask_versions(hashes, record.environment().get("private_versions", ())).items()
     ]
     if not datasets and has_task:
         task = record.config().task

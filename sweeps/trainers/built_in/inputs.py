@@ -8,7 +8,7 @@ from minrl.core.code_copy import CodeCopy
 from minrl.records.environment import TrialEnvironment
 from minrl.records.file_changes import FileChanges
 from minrl.sweeps.trainers.inputs import TrialInputs
-from minrl.trainer.custom_code.dependencies import list_parameter_files
+from minrl.trainer.custom_code.dependencies import hash_private_parameter_files, list_parameter_files
 from minrl.trainer.custom_code.frozen_code import list_module_files, list_modules_and_scripts
 from minrl.trainer.custom_code.permission import check_algorithm_code_allowed, check_task_code_allowed
 from minrl.trainer.custom_code.trial_hashes import has_custom_code, list_custom_code_settings
@@ -45,6 +45,9 @@ class BuiltInInputs(TrialInputs):
 
     def name_base_model(self) -> str:
         return base_model_hash(self.config)
+
+    def list_private_versions(self) -> list[str]:
+        return hash_private_parameter_files(self.config)
 
     def hash_uncopied(self, code: CodeCopy, has_private_code: bool) -> dict[str, str]:
         return hash_trial_data(self.config) | (hash_trial_modules(self.config) if has_private_code else {})

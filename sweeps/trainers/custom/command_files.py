@@ -7,7 +7,7 @@ that it started with are the same, except for outputs (`records.file_changes`).
 import os
 import re
 import shlex
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,7 +16,9 @@ from minrl.config.schema import ProgramConfig
 from minrl.core.code_copy import (
     find_copied_source,
 )
-from minrl.core.file_hashes import hash_files, hash_json
+from minrl.core.file_hashes import file_hash, hash_files, hash_json
+from minrl.core.file_versions import VERSION_DIGITS
+from minrl.records.copy_rules import find_guessable_files
 from minrl.records.directory import TrialRecord
 from minrl.records.environment import StoredCommand, TrialEnvironment
 from minrl.records.file_changes import FileChanges, read_watched_files
@@ -46,15 +48,6 @@ def list_command_files(config: TrialConfig, variant: str, command: str | None) -
     return list(find_named_files(replace(config, program=replace(config.program, command=command)), variant).values())
 
 
-def list_command_paths(config: TrialConfig, variant: str, command: str | None) -> list[Path]:
-    """The files, folders and programs that one of the trial's commands names."""
-    paths = list_possible_files(replace(config, program=replace(config.program, command=command)), variant)
-    expanded = (
-        Path(os.path.expanduser(name)) if name.startswith("~") else path for name, path in paths.items() if name
-    )
-    return [path for path in expanded if os.path.exists(path)]
-
-
 def find_files_of_all_commands(config: TrialConfig, variant: str) -> dict[str, Path]:
     """`find_named_files` of the commands that train, resume and evaluate."""
     program = config.program
@@ -80,7 +73,8 @@ def list_possible_files(config: TrialConfig, variant: str) -> dict[str, Path]:
     return dict(sorted((_list_texts_as_paths(config, variant) | find_command_files(config.program)).items()))
 
 
-def _list_texts_as_paths(config: TrialConfig, variant: str) -> dict[str, Path]:
+def fill_known_values(config: TrialConfig, variant: str, command: str | None) -> str:
+    """The command with a null character for each placeholder that names no input, such as ``{dir}``."""
     values = {**config.program.values, "seed": str(config.seed), "variant": variant}
 
     def fill_placeholder(match: re.Match[str]) -> str:
@@ -92,7 +86,11 @@ def _list_texts_as_paths(config: TrialConfig, variant: str) -> dict[str, Path]:
             else "\0"
         )
 
-    words = split_command_without_outputs(_PLACEHOLDER.sub(fill_placeholder, config.program.command or ""))
+    return _PLACEHOLDER.sub(fill_placeholder, command or "")
+
+
+def _list_texts_as_paths(config: TrialConfig, variant: str) -> dict[str, Path]:
+    words = split_command_without_outputs(fill_known_values(config, variant, config.program.command))
     names = {part.lstrip("@") for word in words for part in (word, *re.split(r"[=,\[\]'\"\s]", word))}
     return {
         name: Path(config.program.folder, name)
@@ -107,9 +105,16 @@ def _is_input_file(name: str, path: Path) -> bool:
     return not is_program and is_readable
 
 
-def describe_command_inputs(config: TrialConfig, variant: str) -> StoredCommand:
-    """The entry ``program`` of environment.json: the command, and the hashes of its files."""
-    return {**command_fingerprint(config.program), "named": hash_command_files(config, variant)}
+def describe_command_inputs(config: TrialConfig, variant: str) -> TrialEnvironment:
+    """The entries of environment.json with the command, and the hashes of its files."""
+    program: StoredCommand = {**command_fingerprint(config.program), "named": hash_command_files(config, variant)}
+    private = hash_private_files(find_files_of_all_commands(config, variant).values(), Path(config.program.folder))
+    return {"program": program, "private_versions": private} if private else {"program": program}
+
+
+def hash_private_files(files: Iterable[Path], folder: Path) -> list[str]:
+    """The private versions among the hashes of these files. folder: that of the sweep file."""
+    return sorted(file_hash(Path(file))[:VERSION_DIGITS] for file in find_guessable_files(files, folder))
 
 
 def read_command_inputs(environment: TrialEnvironment) -> dict[str, str]:
@@ -123,7 +128,7 @@ def record_input_files(record: TrialRecord, config: TrialConfig) -> None:
     environment = record.environment()
     environment.pop("watched_files", None)
     environment.pop("code_warnings", None)
-    record.write_environment({**environment, "program": describe_command_inputs(config, record.identity().variant)})
+    record.write_environment(environment | describe_command_inputs(config, record.identity().variant))
 
 
 def list_changed_inputs(

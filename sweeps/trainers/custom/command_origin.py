@@ -1,217 +1,137 @@
-"""Records the origin of a custom trainer's trial while one of its commands runs.
+"""Records the origin of a custom trainer's trial, before and after one of its commands."""
 
-The guard reports each file that the command's processes open (open_calls.py). Where it cannot, or where the work
-leaves these processes, the record has the whole project.
-"""
-
-import json
-import logging
-import os
-import re
-import stat
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Self
 
 from minrl.config import TrialConfig
-from minrl.core.code_copy import read_from_copy
-from minrl.core.file_versions import (
-    read_file_stamp,
-    read_file_version,
-    read_file_versions,
-    read_versioned_content,
-)
+from minrl.core.code_copy import read_from_copy, read_source
+from minrl.core.file_versions import read_file_stamp, read_file_version
 from minrl.records.directory import TrialRecord
-from minrl.records.origin import ABSENT, UNKNOWN_VERSION, Origin, read_origin, start_histories, write_origin
-from minrl.sweeps.trainers.custom.command_files import list_command_files, list_command_paths
-from minrl.sweeps.trainers.custom.open_calls import create_report, has_kernel_support
+from minrl.records.origin import ABSENT, Origin, Output, read_origin, start_histories, write_origin
+from minrl.records.origin_differences import GPU_TYPE
+from minrl.sweeps.trainers.custom.inputs import CommandInputs
 from minrl.trainer.evaluation.result_files import ResultFiles
-from minrl.trainer.recording.origin_recorder import (
-    LIBRARIES,
-    describe_gpu,
-    describe_project,
-    list_commits,
-)
-from minrl.trainer.recording.project_files import (
-    ProjectFile,
-    find_project_root,
-    is_script,
-    locate_project_file,
-    name_project_file,
-    read_project_files,
-)
-from minrl.trainer.recording.used_files import FileEvent, UsedFiles
-
-WATCH_VARIABLE = "MINRL_WATCH_FILES"
-# These may need privileges, which a watched process cannot gain.
-_PRIVILEGED_PROGRAM = re.compile(rb"\b(?:sudo|podman|apptainer|singularity|enroot|firejail|bwrap|fusermount3?|sshfs)\b")
-# These let a daemon or another machine do the work.
-_REMOTE_LAUNCHERS = frozenset(
-    {"docker", "nerdctl", "ssh", "pdsh", "srun", "sbatch", "qsub", "bsub", "kubectl", "systemd-run"}
-)
-
-log = logging.getLogger(__name__)
+from minrl.trainer.recording.origin_recorder import describe_gpu
+from minrl.trainer.recording.project_files import is_code
+from minrl.trainer.recording.project_listing import ListedFile
+from minrl.trainer.recording.project_record import ProjectReader, ProjectRecord
 
 
 class CommandOrigin:
-    """Keeps origin.json up to date. Run the command within its block.
-
-    step: the number of steps that are done.
+    """Run the command within its block. step: the number of steps that are done.
 
     Attributes:
-        report: The descriptor for the guard's report. None if the command is not to be watched.
-        result_files: The further files that only `evaluate` has used. They belong to its result, and not to the origin.
+        result_files: After `evaluate`, what only that is told. It belongs to its result, and not to the origin.
+        grader_code: The scripts and config files of the project that `evaluate` names.
     """
 
-    def __init__(self, config: TrialConfig, record: TrialRecord, command: str | None, step: int) -> None:
-        self._config, self._record, self._step = config, record, step
-        self._root = find_project_root(Path(config.program.folder))
-        self._variant = variant = record.identity().variant
-        self._named_files = list_command_files(config, variant, command)
-        self._named_paths = list_command_paths(config, variant, command)
-        self._used = UsedFiles(self._root, self._named_paths)
-        self._used.skip_folder(record.path)
-        self._project: dict[str, ProjectFile] = {}
-        self._started = self._describe_start()
-        stored = read_origin(record.path) or Origin()
-        self._earlier = stored if step else Origin(written=stored.written)
-        self._in_result_key: set[str] = set()  # the files that only `evaluate` names. Each result has its own versions
-        self._evaluates = command == config.program.evaluate and step > 0
+    def __init__(self, config: TrialConfig, record: TrialRecord, step: int, evaluates: bool = False) -> None:
+        self._record, self._step, self._evaluates = record, step, evaluates
+        inputs = CommandInputs(config, record.identity().variant)
+        self._commands = inputs.describe_commands()
+        self._folder = inputs.folder
+        self._reader = ProjectReader(inputs.root, self._folder)
+        self._start = self._reader.describe(*self._commands)
+        started, stored = self._start.origin, read_origin(record.path)
+        gpu = start_histories(describe_gpu(config, may_start_cuda=False))
+        started = replace(started, setup={**started.setup, **gpu})
+        started = started.with_private(self._reader.list_private_versions(self._start.files.values()))
+        self._origin: Origin | None
+        if not step:
+            self._origin = _keep_outputs(stored or Origin(), started)
+        elif stored is not None and stored.has_told_inputs:
+            self._origin = _continue(stored, step, _omit_training(started) if evaluates else started)
+        else:  # the steps so far have an older record, or none, and a finished trial keeps it
+            self._origin = None if evaluates else replace((stored or Origin()).extend(step, started), format=0)
         self.result_files = ResultFiles()
-        if command == config.program.evaluate:
-            own_files = set(self._named_files) - set(list_command_files(config, variant, config.program.command))
-            self._in_result_key = {name_project_file(path, self._root) for path in own_files}
-        self._saved: Origin | None = None
-        self._unread, self._offset = b"", 0
-        self.report = create_report() if _can_watch(command or "", self._named_files) else None
+        told = self._start.evaluation.files.values() if evaluates else ()
+        scripts = (Path(file.path) for file in told if file.stamp and Path(file.path).is_relative_to(inputs.root))
+        self.grader_code = {str(file): read_source(file) for file in scripts if is_code(file)}
 
     def __enter__(self) -> Self:
-        if self.report is None:
-            self._add_project()
-        self.save()
+        if self._origin is not None:
+            write_origin(self._record, self._origin)
         return self
 
     def __exit__(self, *_: object) -> None:
-        try:
-            if self._record.exists:
-                self.read_report()
-                self.save(has_ended=True)
-        finally:
-            if self.report is not None:
-                os.close(self.report)
-
-    def skip_folder(self, folder: str) -> None:
-        self._used.skip_folder(folder)
-
-    def read_report(self) -> None:
-        """Call it often, because a file gets its version only now."""
-        if self.report is None:
+        if not self._record.exists:
             return
-        added = os.pread(self.report, os.fstat(self.report).st_size - self._offset, self._offset)
-        self._offset += len(added)
-        *lines, self._unread = (self._unread + added).split(b"\n")
-        events = [FileEvent(kind, path, stamp and tuple(stamp)) for kind, path, stamp in map(json.loads, lines)]
-        if any(map(_hides_reads, events)):
-            self._add_project()
-        for event in events:
-            if event.kind == "run" and _is_setuid(event.path):
-                log.warning(
-                    "%s gets no privileges while minrl watches the command: set %s=0", event.path, WATCH_VARIABLE
-                )
-        self._used.add_events(event for event in events if event.kind != "blind")
-
-    def save(self, has_ended: bool = False) -> None:
-        self._used.check_for_edits()
-        used, started = self._used.describe(has_ended), self._started
-        changed = {**(self._list_project_changes() if has_ended else {}), **used.changed}
-        for name in started.named & used.files.keys():  # it may have been edited before the command has opened it
-            if used.files[name] != started.files.get(name):
-                changed[name] = used.files[name][0][1]
-        attempt = replace(
-            started,
-            files={**used.files, **started.files},
-            setup={**started.setup, **used.setup},
-            named=started.named.union(filter(self._is_chosen_by_value, used.files)),
-            possible_outputs=started.possible_outputs.difference(used.files),
-            changed=_without(changed, used.written),
-            written=used.written,
-            folders=used.folders,
-            listed=used.listed,
-            unopened=frozenset() if started.is_whole_project else started.named.difference(used.files),
-            packages={**started.packages, **used.packages},
-        )
-        if self._step:  # it may read what an earlier command of the trial has written
-            attempt = replace(attempt, files=_without(attempt.files, self._earlier.written))
-        if self._evaluates and not attempt.is_whole_project and not self._earlier.is_whole_project:
-            own = _without(attempt.files, {*self._earlier.files, *self._in_result_key})
-            versions = {name: history[0][1] for name, history in _without(own, used.written).items()}
-            self.result_files = ResultFiles(versions, tuple(sorted(used.written)))
-            attempt = replace(attempt, files=_without(attempt.files, own), changed=_without(attempt.changed, own))
-        origin = self._earlier.extend(self._step, attempt)
-        if self._in_result_key:
-            origin = replace(origin, files=_without(origin.files, self._in_result_key))
-        if origin != self._saved:
-            self._saved = origin
-            write_origin(self._record, origin)
-
-    def _is_chosen_by_value(self, name: str) -> bool:
-        """Whether a value names this file without its suffix, as ``b`` for conf/b.yaml and ``my.b:f`` for my/b.py."""
-        path, texts = Path(name), [self._variant, *map(str, self._config.program.values.values())]
-        if path.suffix == ".py":
-            texts += [text.partition(":")[0].rpartition(".")[2] for text in texts]
-        return path.stem in texts and not path.stem.isdigit()  # a number is more likely that of a new shard
-
-    def _describe_start(self) -> Origin:
-        versions = read_file_versions(list(map(str, self._named_files)))
-        files = {name_project_file(path, self._root): version for path, version in versions.items() if version}
-        return Origin(
-            start_histories(files),
-            start_histories(describe_gpu(self._config, may_start_cuda=False)),
-            list_commits(self._root),
-            named=frozenset(name_project_file(path, self._root) for path in self._named_files),
-        )
-
-    def _add_project(self) -> None:
-        if self._started.is_whole_project:
-            return
-        self._used.add_libraries(LIBRARIES)
-        folders = [path for path in self._named_paths if path.is_dir()]
+        reader = ProjectReader(self._reader.root, self._folder, self._reader)
         with read_from_copy({}):
-            files = read_project_files(self._root)
-        project, self._project = describe_project(self._root, [*self._named_files, *folders], files)
-        if self._earlier.files:  # the trial itself may have created these
-            new_outputs = project.possible_outputs - self._earlier.files.keys() - project.named
-            project = replace(project, files=_without(project.files, new_outputs))
-        self._started = self._started.extend(0, project)
+            end = reader.describe(*self._commands)
+        if self._origin is not None:
+            self._origin = _add_changes(self._origin, self._start, end)
+            outputs = [file for name, file in end.files.items() if file != self._start.files.get(name)]
+            write_origin(self._record, self._origin.with_private(reader.list_private_versions(outputs)))
+        if self._evaluates:
+            self.result_files = self._describe_result_files(end)
 
-    def _list_project_changes(self) -> dict[str, str]:
-        """A possible output also counts if it was written with equal content."""
-        changes: dict[str, str] = {}
-        for name, file in self._project.items():
-            path = locate_project_file(name, self._root)
-            is_changed = (
-                read_file_version(path) != file.version if name.endswith("/") else read_file_stamp(path) != file.stamp
-            )
-            if name in self._started.files and is_changed:
-                with read_from_copy({}):
-                    version = (read_file_version(path) or ABSENT) if file.is_users else UNKNOWN_VERSION
-                changes |= {name: version} if version != file.version else {}
-        return changes
-
-
-def _can_watch(command: str, named: Collection[Path]) -> bool:
-    scripts = (read_versioned_content(str(path)) or b"" for path in named if is_script(path))
-    needs_privileges = any(map(_PRIVILEGED_PROGRAM.search, (os.fsencode(command), *scripts)))
-    return has_kernel_support() and os.environ.get(WATCH_VARIABLE) != "0" and not needs_privileges
+    def _describe_result_files(self, end: ProjectRecord) -> ResultFiles:
+        before, after = self._start.evaluation, end.evaluation
+        is_recorded = self._origin is not None
+        own = _without(before.files, self._start.origin.told if is_recorded else ())
+        written = {name for name, file in after.files.items() if not file.is_users and file != before.files.get(name)}
+        written |= own.keys() & (self._origin or Origin()).outputs.keys()
+        # A file that the command names may have run from its submitted copy.
+        versions = {name: read_file_version(file.path) or ABSENT for name, file in own.items()}
+        versions |= {name: file.version for name, file in own.items() if file != after.files.get(name)}
+        variables = _without(before.variables, self._start.origin.variables if is_recorded else ())
+        private = self._reader.list_private_versions(
+            [file._replace(version=versions[name]) for name, file in own.items()]
+        )
+        return ResultFiles(versions | variables, tuple(sorted(written)), private=tuple(sorted(private)))
 
 
-def _hides_reads(event: FileEvent) -> bool:
-    return event.kind == "blind" or (event.kind == "run" and os.path.basename(event.path) in _REMOTE_LAUNCHERS)
+def _keep_outputs(stored: Origin, started: Origin) -> Origin:
+    """The record of a trial that starts again. The files that it has created before are still there."""
+    inputs = (_without(origin.histories, {*stored.outputs, GPU_TYPE}) for origin in (stored, started))
+    kind = Output.created if next(inputs) == next(inputs) else Output.left_over
+    created = {name: kind if earlier is Output.created else earlier for name, earlier in stored.outputs.items()}
+    outputs = {name: created[name] for name in stored.written.keys() & created.keys()}
+    return replace(started, written=stored.written, outputs=outputs).with_private(stored.private)
 
 
-def _is_setuid(path: str) -> bool:
-    return os.path.exists(path) and bool(os.stat(path).st_mode & stat.S_ISUID)
+def _omit_training(started: Origin) -> Origin:
+    """`evaluate` may read any file of the project, but the trial's training is over."""
+    return replace(started, variables={}, setup={}, packages={})
+
+
+def _continue(stored: Origin, step: int, started: Origin) -> Origin:
+    """Adds the versions with which a later command starts, except for those of outputs."""
+    is_new = started.files.keys() - stored.files.keys()
+    skipped = {*stored.outputs, *(is_new & started.possible_outputs)}
+    absent = start_histories(dict.fromkeys(is_new - skipped, ABSENT))
+    later = replace(started, files=_without(started.files, skipped))
+    return replace(stored, files={**stored.files, **absent}).extend(step, later)
+
+
+def _add_changes(origin: Origin, start: ProjectRecord, end: ProjectRecord) -> Origin:
+    """Data that were written may be outputs. A script or a tracked file that has changed was edited."""
+    changed, outputs = {}, {}
+    for name, file in start.files.items():
+        after = end.files.get(name)
+        if _is_untouched(file, after) or name not in origin.files:
+            continue
+        if not file.is_users:
+            outputs[name] = Output.changed
+        if not file.is_users or after is None or after.version != file.version:
+            changed[name] = after.version if after else ABSENT
+    new = {name: file for name, file in end.files.items() if name not in start.files and not file.is_users}
+    outputs |= dict.fromkeys(new, Output.created)
+    rewritten = {name: end.files[name] for name in end.files.keys() & origin.written.keys() - origin.files.keys()}
+    written = {name: file.version for name, file in (rewritten | new).items()}
+    # A first trial may have downloaded its model.
+    setup = _without(end.origin.setup, {*origin.setup, *end.origin.packages})
+    return origin.extend(0, Origin(setup=setup, changed=changed, written=written, outputs=outputs))
+
+
+def _is_untouched(before: ListedFile, after: ListedFile | None) -> bool:
+    """A file that is only in the submitted copy has no stamp, and nor has a large folder."""
+    if before.path.endswith("/"):
+        return after is not None and after.version == before.version
+    return before.stamp == (after.stamp if after else read_file_stamp(before.path))
 
 
 def _without[Value](entries: Mapping[str, Value], names: Collection[str]) -> dict[str, Value]:

@@ -13,6 +13,7 @@ from minrl.config.setting_warnings import NO_PENALTY
 from minrl.core.errors import DamagedError
 from minrl.core.file_hashes import hash_json
 from minrl.core.masking import find_secrets, mask_certain_secrets, mask_secrets
+from minrl.core.private_versions import mask_versions
 from minrl.core.values import format_scalar, is_lossless_to_format
 from minrl.records.directory import LifecycleState, TrialIdentity, TrialRecord, TrialStatus
 from minrl.records.evaluation import NamedEvaluation
@@ -21,6 +22,7 @@ from minrl.records.planned_results import HEADLINE, make_result_key
 from minrl.records.repair import read_status_despite_loss
 from minrl.sweeps.grid.sweep_grid import SweepGrid
 from minrl.sweeps.trainers.custom.base import CustomTrainer
+from minrl.sweeps.trainers.custom.command_files import hash_private_files, list_command_files
 from minrl.sweeps.trainers.custom.commands import (
     describe_evaluate_command,
     format_shell_command,
@@ -115,7 +117,8 @@ class CommandTrainer(CustomTrainer):
             return []
         described = describe_evaluate_command(trial.config, variant)
         measured = {"command": mask_certain_secrets(described)}
-        key = make_result_key(measured)
+        files = list_command_files(trial.config, variant, trial.config.program.evaluate)
+        key = make_result_key(mask_versions(measured, hash_private_files(files, Path(trial.config.program.folder))))
         numbers = frozenset(setting.removeprefix(self.setting_prefix) for setting in trial.rules.numbers)
         former_key = hash_json(described)
         return [CommandEvaluation(HEADLINE, (), key=key, measured=measured, former_key=former_key, numbers=numbers)]

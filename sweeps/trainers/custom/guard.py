@@ -1,6 +1,6 @@
 """Runs a shell command, and owns all of its processes: none outlives it, or the process that started this one.
 
-    python guard.py COMMAND [LOCK [TEMPORARY_FOLDER [REPORT [TEMPORARY_FILE...]]]]
+    python guard.py COMMAND [LOCK [TEMPORARY_FOLDER [TEMPORARY_FILE...]]]
 
 Standard input controls it. A line sends SIGTERM to all processes, which may then take any time. If it closes after
 that, they are killed at once. If it closes without a line, the parent is gone: they get SIGTERM and `ORPHAN_GRACE_S`.
@@ -11,7 +11,6 @@ the guard sends no second one, which would interrupt the saving. The command ign
 time limit, and gets SIGTERM instead.
 
 The file LOCK is locked while any of these processes runs, so that the next attempt of a trial waits for this one.
-REPORT is empty, or the number of a descriptor that gets the files which they open (open_calls.py).
 
 The guard has two processes. Ray kills the children of its workers, and a user may kill either: the other then ends the
 command. Both adopt orphans, so a process that leaves its session stays their descendant. Only the standard library is
@@ -22,11 +21,9 @@ import ctypes
 import fcntl
 import os
 import re
-import runpy
 import select
 import shutil
 import signal
-import socket
 import sys
 import time
 from contextlib import suppress
@@ -56,15 +53,11 @@ def build_shell_argv(command: str) -> list[str]:
     return [bash, *braces, "-e", "-o", "pipefail", "-c", command]
 
 
-def main(
-    command: str, lock: str | None = None, temporary: str | None = None, report: str = "", *temporary_files: str
-) -> int:
+def main(command: str, lock: str | None = None, temporary: str | None = None, *temporary_files: str) -> int:
     for stop_signal in _STOP_SIGNALS:  # they are for minrl, which passes them on through standard input
         signal.signal(stop_signal, signal.SIG_IGN)
     if lock is not None and not _acquire_lock(lock):
         return 128 + signal.SIGTERM
-    if report:
-        os.set_inheritable(int(report), False)
     _adopt_orphans()
     witness = _start_witness()
     if inner_pid := os.fork():
@@ -72,7 +65,7 @@ def main(
     else:
         os.setsid()
         _adopt_orphans()
-        code = _supervise_command(command, witness, report)
+        code = _supervise_command(command, witness)
     _kill_descendants()
     if temporary is not None:
         shutil.rmtree(temporary, ignore_errors=True)
@@ -125,15 +118,10 @@ def _has_sigterm_reached_all(signals: list[int], witness: int | None) -> bool:
     return bool(select.select([witness], [], [], WITNESS_WAIT_S)[0])
 
 
-def _start_shell(command: str, report: str) -> int:
+def _start_shell(command: str) -> int:
     """Starts it in a new session, and returns its process id. In conda's Python, `posix_spawn` cannot do that."""
     arguments = build_shell_argv(command)
-    open_calls = runpy.run_path(str(Path(__file__).with_name("open_calls.py"))) if report else None
-    guard_end, shell_end = socket.socketpair()
     if shell_pid := os.fork():
-        shell_end.close()
-        if open_calls:
-            open_calls["OpenCallReporter"](guard_end, int(report))
         return shell_pid
     try:
         os.setsid()
@@ -143,8 +131,6 @@ def _start_shell(command: str, report: str) -> int:
             signal.signal(number, signal.SIG_DFL)
         signal.signal(signal.SIGUSR1, signal.SIG_IGN)  # not blocked, because dash unblocks all signals
         signal.pthread_sigmask(signal.SIG_SETMASK, ())
-        if open_calls:
-            open_calls["pause_open_calls"](shell_end)
         os.execv(arguments[0], arguments)
     except OSError as error:
         os.write(2, os.fsencode(f"cannot start {arguments[0]}: {error.strerror}\n"))
@@ -152,10 +138,10 @@ def _start_shell(command: str, report: str) -> int:
         os._exit(127)
 
 
-def _supervise_command(command: str, witness: int | None, report: str) -> int:
+def _supervise_command(command: str, witness: int | None) -> int:
     """Runs the command until all of its processes have ended, or their time is over. Returns the shell's exit code."""
     signal.pthread_sigmask(signal.SIG_BLOCK, _STOP_SIGNALS)  # otherwise the shell would ignore one that comes early
-    shell_pid = _start_shell(command, report)
+    shell_pid = _start_shell(command)
     signals: list[int] = []
     for stop_signal in _STOP_SIGNALS:
         signal.signal(stop_signal, lambda number, _: signals.append(number))

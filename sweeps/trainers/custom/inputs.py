@@ -1,7 +1,7 @@
 """The inputs of a custom trainer: the files that its keys and its values name."""
 
 from abc import abstractmethod
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -15,10 +15,12 @@ from minrl.records.file_changes import FileChanges, read_watched_files
 from minrl.records.hidden_edits import read_hidden_edits
 from minrl.records.origin import read_origin
 from minrl.sweeps.trainers.custom.command_files import (
+    fill_known_values,
     find_files_of_all_commands,
     find_named_files,
+    hash_private_files,
     list_changed_inputs,
-    list_command_paths,
+    list_command_files,
     read_command_inputs,
 )
 from minrl.sweeps.trainers.custom.placeholders import list_command_placeholders, list_placeholder_names
@@ -26,6 +28,7 @@ from minrl.sweeps.trainers.inputs import LABEL_INPUT, TrialInputs
 from minrl.trainer.custom_code.frozen_code import list_both_paths
 from minrl.trainer.recording.project_files import is_code
 from minrl.trainer.recording.recipes import Recipe, diff_inputs, flatten_masked
+from minrl.trainer.recording.told_inputs import Command
 
 
 class CustomRecipe(Recipe):
@@ -85,6 +88,9 @@ class CustomInputs(TrialInputs):
         words = str(self.config.program.command).split()
         return {path: name in words for name, path in self.find_all_files().items() if not Path(name).is_absolute()}
 
+    def list_private_versions(self) -> list[str]:
+        return hash_private_files(self.list_named_files(), self.folder)
+
     def hash_uncopied(self, code: CodeCopy, has_private_code: bool) -> dict[str, str]:
         files = self.find_all_files()
         return hash_files({name: file for name, file in files.items() if normalize_code_path(file) not in code})
@@ -114,9 +120,18 @@ class CommandInputs(CustomInputs):
     def find_all_files(self) -> dict[str, Path]:
         return find_files_of_all_commands(self.config, self.variant)
 
-    def list_named_folders(self) -> list[Path]:
-        paths = list_command_paths(self.config, self.variant, self.config.program.command)
-        return [path for path in paths if path.is_dir()]
+    def describe_commands(self) -> tuple[Command, Command]:
+        program = self.config.program
+        return self._describe([program.command, program.resume]), self._describe([program.evaluate])
+
+    def _describe(self, commands: Sequence[str | None]) -> Command:
+        config, variant, texts = self.config, self.variant, list(filter(None, commands))
+        values = {**config.program.values, "variant": variant}
+        return Command(
+            "\n".join(fill_known_values(config, variant, text) for text in texts),
+            [path for text in texts for path in list_command_files(config, variant, text)],
+            [values[name] for text in texts for name in list_placeholder_names(text) if name in values],
+        )
 
     def describe_label(self) -> dict[str, str]:
         is_read = "variant" in list_placeholder_names(self.config.program.command or "")

@@ -24,10 +24,10 @@ PORTS = range(20_000, 29_400)  # below those that Linux hands out, and below the
 
 
 class RunningCommand:
-    """A running command. text: what the shell runs. temporary_folder: its TMPDIR."""
+    """A running command. text: what the shell runs."""
 
-    def __init__(self, process: subprocess.Popen[bytes], text: str, temporary_folder: str) -> None:
-        self._process, self.text, self.temporary_folder = process, text, temporary_folder
+    def __init__(self, process: subprocess.Popen[bytes], text: str) -> None:
+        self._process, self.text = process, text
 
     def wait(self, seconds: float | None) -> int | None:
         """The exit code, once all of its processes have ended; None if they have not after so many seconds."""
@@ -48,17 +48,11 @@ class RunningCommand:
 
 @contextmanager
 def start_trial_command(
-    config: TrialConfig,
-    variant: str,
-    path: Path,
-    command: str | None,
-    stand_ins: Mapping[str, Path],
-    report: int | None,
+    config: TrialConfig, variant: str, path: Path, command: str | None, stand_ins: Mapping[str, Path]
 ) -> Iterator[RunningCommand]:
     """Runs a command of the trial in the folder `path`. After the block, none of its processes is left.
 
     stand_ins: the files that replace those of these names. They are removed when the command has ended.
-    report: as in `start_guarded_command`.
     """
     with _reserve_free_port() as port:
         text = format_shell_command(command, config, variant, path, port)
@@ -67,12 +61,7 @@ def start_trial_command(
         scripts = list(stand_ins.values())
         variables = _build_env_vars(config, path / OUTPUT_DIR, port)
         with start_guarded_command(
-            text,
-            path.absolute() / SUBPROCESS_LOCK_FILE,
-            config.program.folder,
-            variables,
-            temporary_files=scripts,
-            report=report,
+            text, path.absolute() / SUBPROCESS_LOCK_FILE, config.program.folder, variables, temporary_files=scripts
         ) as running:
             yield running
 
@@ -90,19 +79,16 @@ def start_guarded_command(
     variables: Mapping[str, str],
     output: IO[bytes] | None = None,
     temporary_files: Sequence[Path] = (),
-    report: int | None = None,
 ) -> Iterator[RunningCommand]:
     """Runs a shell command in `folder`. After the block, none of its processes is left.
 
     output: a file for all that it prints; by default it prints like this process.
     temporary_files: are removed when the command has ended, even if this process is killed.
-    report: a descriptor that gets the files which the command opens.
     """
     temp_dir = tempfile.mkdtemp(prefix="t")
-    arguments = [sys.executable, "-I", "-S", str(GUARD_SCRIPT), text, str(lock), temp_dir, str(report or "")]
+    arguments = [sys.executable, "-I", "-S", str(GUARD_SCRIPT), text, str(lock), temp_dir]
     process = subprocess.Popen(
         [*arguments, *map(str, temporary_files)],
-        pass_fds=[report] if report else [],
         bufsize=0,
         cwd=folder,
         env={**variables, "TMPDIR": temp_dir},
@@ -111,7 +97,7 @@ def start_guarded_command(
         stderr=output,
     )
     try:
-        yield RunningCommand(process, text, temp_dir)
+        yield RunningCommand(process, text)
     finally:
         assert process.stdin is not None
         process.stdin.close()

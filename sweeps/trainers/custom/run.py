@@ -30,6 +30,7 @@ from minrl.records.owner import lock_trial_dir, run_heartbeat
 from minrl.records.planned_results import HEADLINE
 from minrl.records.reevaluation import choose_result_folder
 from minrl.records.repair import repair_trial_record
+from minrl.records.source import write_grader_code
 from minrl.records.system_metrics import record_system_metrics
 from minrl.records.tracking.background import BackgroundMirror
 from minrl.records.tracking.mirror import MlflowMirror
@@ -47,7 +48,6 @@ from minrl.sweeps.trainers.custom.placeholders import RESULTS, split_command_wit
 from minrl.sweeps.trainers.custom.process import RunningCommand, start_trial_command, wait_for_previous_attempt
 from minrl.sweeps.trainers.custom.results import read_evaluation_results, write_evaluation_results
 from minrl.trainer.evaluation.planned import PlannedEvaluation
-from minrl.trainer.evaluation.result_files import ResultFiles
 from minrl.trainer.recording.environment import collect_environment
 from minrl.trainer.trial.early_stopping import EarlyStop, find_early_stop
 
@@ -87,11 +87,7 @@ def run_custom_trainer(
             yield status
             return
         if not record.exists:
-            record.create(
-                config,
-                identity,
-                {**collect_environment(), "program": describe_command_inputs(config, identity.variant)},
-            )
+            record.create(config, identity, collect_environment() | describe_command_inputs(config, identity.variant))
         with run_heartbeat(path) as report_phase, record_system_metrics(path, config.resources.gpus > 0):
             wait_for_previous_attempt(path)
             if trained := record.environment().get("trained"):  # up to 0.9, it ended only after `evaluate`
@@ -135,9 +131,11 @@ def run_evaluate_command(config: TrialConfig, record: TrialRecord, evaluation: P
     if settings != _select_evaluate_settings(record.config().program):
         (path / MIRROR_FILE).unlink(missing_ok=True)  # the parameters of a run in MLflow cannot change
     request = {"name": HEADLINE, "key": evaluation.key, "evaluation": evaluation.measured}
-    request |= attempt.result_files.to_request()
+    assert attempt.origin is not None
+    request |= attempt.origin.result_files.to_request()
     request["settings"] = mask_certain_secrets(settings)
     write_evaluation_results(folder, status.step, metrics, solved, request)
+    write_grader_code(folder.path, attempt.origin.grader_code, Path(config.program.folder))
 
 
 def _select_evaluate_settings(program: ProgramConfig) -> dict[str, str | None]:
@@ -199,7 +197,7 @@ class _TrainerAttempt:
         self._mirror: BackgroundMirror | None = None
         self._started_at = time.time()
         self._has_trained = False
-        self.result_files = ResultFiles()  # of `evaluate`, once it has ended
+        self.origin: CommandOrigin | None = None  # of the last command, once it has ended
         self._early_stop: EarlyStop | None = None  # what a rule of `stop` asks for
         if resumes:
             self._record_new_logs(include_last=True)  # what an attempt has logged after minrl was killed
@@ -244,13 +242,13 @@ class _TrainerAttempt:
     def evaluate(self) -> Generator[TrialStatus]:
         """Runs the command `evaluate`. The trial's status stays as it is."""
         self._has_trained = True
-        result = yield from self._run_command(self._program.evaluate)
+        result = yield from self._run_command(self._program.evaluate, evaluates=True)
         if isinstance(result, EarlyStop):
             raise CommandError(f"evaluate was stopped: {result.reason}", has_trained=True)
         self._check_exit_code("evaluate", result)
 
     def _run_command(
-        self, text: str | None, starts_anew: bool = False
+        self, text: str | None, starts_anew: bool = False, evaluates: bool = False
     ) -> Generator[TrialStatus, None, EarlyStop | int]:
         """The command's exit code, or the end that a rule or the user has asked for."""
         path = self._record.path
@@ -262,19 +260,16 @@ class _TrainerAttempt:
                 files.check_changes()
                 step = 0 if starts_anew else max(1, self._metrics_writer.step)
                 with (
-                    CommandOrigin(self._config, self._record, text, step) as origin,
-                    start_trial_command(
-                        self._config, self._variant, path, text, files.stand_ins, origin.report
-                    ) as command,
+                    CommandOrigin(self._config, self._record, step, evaluates) as origin,
+                    start_trial_command(self._config, self._variant, path, text, files.stand_ins) as command,
                 ):
-                    origin.skip_folder(command.temporary_folder)
                     log.info("runs in %s: %s", self._program.folder, command.text)
                     try:
-                        result = yield from self._monitor_command(command, files, origin)
+                        result = yield from self._monitor_command(command, files)
                     except GeneratorExit:
                         command.stop(self._program.grace)
                         raise
-                self.result_files = origin.result_files
+                self.origin = origin
                 return result
         except StandInError:
             if starts_anew:  # no attempt may resume from these
@@ -282,19 +277,17 @@ class _TrainerAttempt:
             raise
 
     def _monitor_command(
-        self, command: RunningCommand, files: NamedFiles, origin: CommandOrigin
+        self, command: RunningCommand, files: NamedFiles
     ) -> Generator[TrialStatus, None, EarlyStop | int]:
         next_read_at = 0.0
         started_at = time.monotonic()
         self._last_output = 0, started_at
         while (code := command.wait(POLL_S)) is None:
             is_new = False
-            origin.read_report()
             if (read_start := time.monotonic()) >= next_read_at:
                 had_trained = self._has_trained and self._reads_logs
                 is_new = self._record_new_logs(include_last=False)
                 files.check_changes(had_trained)
-                origin.save()
                 next_read_at = time.monotonic() + max(READ_EVERY_S, 20 * (time.monotonic() - read_start))
             end = self._early_stop or find_early_stop({}, self._config.trainer, self._record.path)
             if (error := self._find_timeout_error(started_at, is_new)) or end:

@@ -1,7 +1,8 @@
 """A project whose right scores can be worked out from its files, and a user who edits it at random.
 
 A score follows from the seed and from all that a trial reads: a shared setting, the variant's parameter, the variant's
-function, an imported module, and a data file that git ignores. `ProjectState` is the model of these files.
+function, an imported module, a data file that git ignores, a variable, and a setting in `.env`. A custom trainer also
+has a grader. `ProjectState` is the model of these files.
 """
 
 import itertools
@@ -19,6 +20,7 @@ import yaml
 from minrl.analysis.statistics.race import run_race
 from minrl.records.directory import MetricLine
 from minrl.records.reevaluation import write_final_metrics
+from minrl.trainer.custom_code import file_reads
 from minrl.trainer.custom_code.loading import import_custom_object
 from tests.sweeps.changing.cheap_trainer import Killed, Study
 from tests.sweeps.changing.ways_to_start import WAYS_TO_START, by_sweep, train
@@ -28,15 +30,29 @@ PARAMETERS = ("token_mask", "pass_rate", "dataset_key", "secret_word", "mode")
 VALUES = ("high-entropy", "low-entropy", "Qwen/Qwen2.5-0.5B", "0.25-0.75", "x7Kp29fQ81Zq", "größer als")
 DATA_FOLDERS = ("data", "outputs", "my data", ".hidden", "logs")
 DATA_FILES = ("test.csv", "levels.log", "notes.md", "results")
-NOTES = ("out", "notes.json", "results.csv", "todo.yaml", "plot.py", "cache/scores.bin")
+NOTES = ("notes.json", "todo.yaml", "ideas.md", "plot.py", "paper/scores.csv")
+UNREAD = "plot.py\npaper/\n"
+VARIABLE = "STUDY_BONUS"
 LABELS = ("a", "up", "token", "no_kl", "v1.5")
 SEARCHES = ((2, 4), (4, 8), ())
 MODULE, HELPER, FUNCTIONS = "up.py", "marking.py", ("up", "other")
 
 FUNCTION = """
 def {function}(step, {parameter}="", folder="", api_key=""):
-    with open(os.path.join(folder, {file!r})) as data:
-        return ["{function}", {level}, {parameter}, marking.POINTS, int(data.read())]
+    path = os.path.join(folder, {file!r})
+    if os.path.isdir("prepared"):
+        if not os.path.exists("prepared/{function}.bin"):
+            with open(path) as data, open("prepared/{function}.bin", "w") as cache:
+                cache.write(data.read())
+        path = "prepared/{function}.bin"
+    with open(path) as data, open(".env") as settings:
+        outside = [int(os.environ["STUDY_BONUS"]), int(settings.readline().partition("=")[2])]
+        return ["{function}", {level}, {parameter}, marking.POINTS, int(data.read()), *outside]
+"""
+GRADE = """import json, sys
+from rules import OFFSET
+score = json.load(open(sys.argv[1] + "/model.pt"))
+json.dump({"accuracy": score + OFFSET / 100}, open(sys.argv[2] + "/scores.json", "w"))
 """
 MAIN = """
 if __name__ == "__main__":
@@ -49,6 +65,8 @@ if __name__ == "__main__":
     with open("last_run.json", "w") as file:
         json.dump(trial, file)
     score = random.Random(repr(used)).uniform(0.5, 0.55)
+    with open(os.path.join(trial, "model.pt"), "w") as file:
+        json.dump(score, file)
     with open(os.path.join(trial, "log.jsonl"), "w") as log:
         for step in (1, 2):
             print(json.dumps({"step": step, "accuracy": score}), file=log)
@@ -69,18 +87,25 @@ class ProjectState:
     levels: tuple[int, int] = (0, 0)
     points: int = 0
     data: int = 0
+    bonus: int = 0
+    shift: int = 0
+    offset: int | None = None  # of the grader; None without one
     api_key: str = "first-invented-key"
     comment: int = 0
 
     def list_used(self):
         """What each trial that a fresh sweep may need reads, by label, seed and rate."""
         levels = dict(zip(FUNCTIONS, self.levels, strict=True))
+        outside = self.bonus, self.shift
         return {
-            (label, seed, rate): [function, levels[function], value, self.points, self.data, rate, seed]
+            (label, seed, rate): [function, levels[function], value, self.points, self.data, *outside, rate, seed]
             for label, function, value in self.variants
             for seed in self.seeds
             for rate in self.rates
         }
+
+    def list_scores(self):
+        return {trial: compute_score(used) + (self.offset or 0) / 100 for trial, used in self.list_used().items()}
 
     @property
     def rates(self):
@@ -111,7 +136,7 @@ class EditedProject(Study):
         super().__init__(folder / "project", monkeypatch)
         self.environment |= {"XDG_CACHE_HOME": str(folder / "cache"), "PYTHONDONTWRITEBYTECODE": "1"}
         monkeypatch.setattr("minrl.sweeps.trainers.custom.run.POLL_S", 0.02)
-        self.has_custom_trainer, self.state = has_custom_trainer, ProjectState()
+        self.has_custom_trainer, self.state, self.name = has_custom_trainer, ProjectState(), "week"
         self.parameter, self.data_folder, self.data_file = choose(PARAMETERS), choose(DATA_FOLDERS), choose(DATA_FILES)
         self.folder.mkdir(parents=True)
         self.save()
@@ -138,10 +163,15 @@ class EditedProject(Study):
         self.write(MODULE, "\n".join([f"import os  # {state.comment}", "import marking", *functions, main]))
         self.write(HELPER, f"POINTS = {state.points}\n")
         self.write(f"{self.data_folder}/{self.data_file}", f"{state.data}\n")
+        self.write(".env", f"SHIFT={state.shift}\nJUDGE_API_KEY={state.api_key}\n")
+        self.write(".minrlignore", UNREAD)
+        self.write("grade.py", GRADE)
+        self.write("rules.py", f"OFFSET = {state.offset}\n" if state.offset is not None else "")
+        self.environment[VARIABLE] = str(state.bonus)
         content = self._describe_command() if self.has_custom_trainer else self._describe_settings()
         if state.search:
             content |= {"search": {self.rate_key: list(state.search)}, "search_beyond": 1}
-        self.write("week.yaml", yaml.safe_dump({"name": "week", "seeds": list(state.seeds), **content}))
+        self.write("week.yaml", yaml.safe_dump({"name": self.name, "seeds": list(state.seeds), **content}))
 
     @property
     def rate_key(self):
@@ -154,6 +184,7 @@ class EditedProject(Study):
         return {
             "command": f"{sys.executable} -S {MODULE} {arguments}",
             "metrics": "jsonl",
+            **({} if state.offset is None else {"evaluate": f"{sys.executable} -S grade.py {{dir}} {{results}}"}),
             "variants": {
                 label: {"function": function, self.parameter: value, **shared}
                 for label, function, value in state.variants
@@ -198,6 +229,7 @@ class EditedProject(Study):
 
     def _train(self, *arguments, **options):
         self.forget_modules()
+        file_reads._written.clear()
         yield from super()._train(*arguments, **options)
 
     def forget_modules(self):
@@ -210,6 +242,7 @@ class User:
     """Edits the project, undoes edits, and stops or kills sweeps. A further kind of edit is a case of `edit`."""
 
     EDITS = ("value", "value", "function", "helper", "data", "data", "rate", "seeds", "variant", "rename")
+    OUTSIDE_EDITS = ("variable", "dotenv", "grader")
     HARMLESS_EDITS = ("key", "comment", "notes")
 
     def __init__(self, project, generator):
@@ -226,7 +259,7 @@ class User:
 
     def edit(self, kind=None):
         project, state, choose = self.project, self.project.state, self.random.choice
-        kind = kind or choose([*self.EDITS, *self.HARMLESS_EDITS, "undo", "undo", "undo"])
+        kind = kind or choose([*self.EDITS, *self.OUTSIDE_EDITS, *self.HARMLESS_EDITS, "undo", "undo", "undo"])
         variants = list(state.variants)
         index = self.random.randrange(len(variants))
         label, function, value = variants[index]
@@ -248,6 +281,12 @@ class User:
                 state = replace(state, points=1 - state.points)
             case "data":
                 state = replace(state, data=(state.data + 1) % 3)
+            case "variable":
+                state = replace(state, bonus=1 - state.bonus)
+            case "dotenv":
+                state = replace(state, shift=1 - state.shift)
+            case "grader" if state.offset is not None:
+                state = replace(state, offset=1 - state.offset)
             case "rate":
                 state = replace(state, rate=3 - state.rate)
             case "search":

@@ -58,7 +58,7 @@ class Project(Study):
         self.environment |= {"XDG_CACHE_HOME": str(folder / "cache"), "PYTHONDONTWRITEBYTECODE": "1"}
         self.has_custom_trainer, self.has_git = has_custom_trainer, has_git
         monkeypatch.setattr("minrl.trainer.trial.named_evaluations.evaluate_trial", self._evaluate_again)
-        self.name, self.variants = "week", ["a", "b"]
+        self.name, self.variants, self.arguments = "week", ["a", "b"], ""
         self.task = {"task.params.train_problems": 64, "task.params.heldout_problems": 32}
         self.main = MAIN[has_custom_trainer]
         self.inputs = (self.main, PACKAGE, CONFIG, DATA)
@@ -103,7 +103,8 @@ class Project(Study):
         content = {"name": self.name, "seeds": self.seeds}
         if self.has_custom_trainer:
             content["variants"] = {label: {"label": label} for label in self.variants}
-            content |= {"command": f"{sys.executable} -S train.py {{dir}} {{seed}} {{label}}", "metrics": "jsonl"}
+            command = f"{sys.executable} -S train.py {{dir}} {{seed}} {{label}}{self.arguments}"
+            content |= {"command": command, "metrics": "jsonl"}
         else:
             settings = self.task | self.settings | {"algorithm.step": "ideas:idea", "evaluation.final_k": 4}
             content["overrides"] = [f"{key}={value}" for key, value in settings.items()]

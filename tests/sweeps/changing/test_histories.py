@@ -9,6 +9,7 @@ import json
 import os
 import random
 import re
+import shutil
 from collections import Counter
 from dataclasses import replace
 
@@ -18,8 +19,8 @@ from minrl import open_study
 from minrl.records.directory import MetricLine
 from minrl.records.reevaluation import choose_result_folder, write_final_metrics
 from minrl.trainer.evaluation.size import EvaluationSize
-from minrl.trainer.recording.used_files import UsedFiles
-from tests.sweeps.changing.histories import DATA_FILES, HELPER, VALUES, EditedProject, User, compute_score
+from minrl.trainer.recording.project_listing import ProjectListing
+from tests.sweeps.changing.histories import DATA_FILES, HELPER, VALUES, VARIABLE, EditedProject, User
 
 NUM_ROUNDS = 4  # of edits, each with a submission
 FINDING = re.compile(r"  [a-z ]+: \d+ trials?\b|warning: |add --retrain|to keep these")
@@ -27,7 +28,7 @@ both_trainers = pytest.mark.parametrize("has_custom_trainer", [False, True], ids
 
 
 def read_scores(project, runs_dir="runs"):
-    runs = open_study("week", runs_dir=project.folder / runs_dir).runs
+    runs = open_study(project.name, runs_dir=project.folder / runs_dir).runs
     rates = runs[project.rate_key] if project.state.search else [project.state.rate] * len(runs)
     return dict(zip(zip(runs["variant"], runs["seed"], rates, strict=True), runs["score"], strict=True))
 
@@ -54,15 +55,15 @@ def list_withheld_variants(project):
         reasons = [condition["reason"] for condition in entry["conditions"] if condition["state"] == "fails"]
         if reasons:
             assert entry["verdict"] == "untested"
-            assert any(project.data_file in reason or HELPER in reason for reason in reasons), reasons
+            names = project.data_file, HELPER, VARIABLE, ".env", "prepared/"
+            assert any(name in reason for name in names for reason in reasons), reasons
         withheld[first, entry["of"]] = withheld.get((first, entry["of"]), True) and bool(reasons)
     return withheld
 
 
 def check_result(project):
     """Returns whether all scores are those of the present files."""
-    expected = {trial: compute_score(used) for trial, used in project.state.list_used().items()}
-    scores = read_scores(project)
+    expected, scores = project.state.list_scores(), read_scores(project)
     stale = {trial[0] for trial, score in scores.items() if score != pytest.approx(expected[trial])}
     other_race = stale if project.state.search else ()
     assert not [trial for trial in scores.keys() ^ project.state.list_needed() if trial[0] not in other_race]
@@ -143,8 +144,41 @@ def test_the_result_depends_on_the_file_and_not_on_its_history(tmp_path, monkeyp
         check_reevaluation(project, monkeypatch)
     if seed == 0:  # the expected scores are indeed those of a fresh sweep
         project.submit("--runs-dir", "fresh")
-        expected = {trial: compute_score(used) for trial, used in project.state.list_used().items()}
-        assert read_scores(project, "fresh") == pytest.approx(expected)
+        assert read_scores(project, "fresh") == pytest.approx(project.state.list_scores())
+
+
+@both_trainers
+@pytest.mark.parametrize("seed", range(int(os.environ.get("MINRL_TEST_SEQUENCES", "1"))))
+def test_variables_graders_and_copies_of_the_folder_give_no_other_result(
+    tmp_path, monkeypatch, has_custom_trainer, seed
+):
+    edits = [*User.OUTSIDE_EDITS[: 2 + has_custom_trainer] * 2, "key", "variant", "undo"]
+    project = play(tmp_path, monkeypatch, has_custom_trainer, seed, edits, offset=0 if has_custom_trainer else None)
+    runs_dir, original = project.folder / "runs", project.folder
+    project.folder, project.name = original / "second", "second"
+    shutil.copytree(original, project.folder, ignore=shutil.ignore_patterns("runs", ".git", "second"))
+    project.state = replace(project.state, data=7)
+    project.submit("--runs-dir", str(runs_dir))
+    assert read_scores(project, runs_dir) == pytest.approx(project.state.list_scores())
+
+
+@both_trainers
+@pytest.mark.parametrize("seed", range(int(os.environ.get("MINRL_TEST_SEQUENCES", "1"))))
+def test_an_old_cache_gives_no_verdict_until_it_is_deleted(tmp_path, monkeypatch, has_custom_trainer, seed):
+    generator = random.Random(f"{seed} cache")
+    project = EditedProject(tmp_path, monkeypatch, has_custom_trainer, generator.choice)
+    user = User(project, generator)
+    project.write("prepared/up.bin", "7")  # from a try by hand
+    for number in range(NUM_ROUNDS):
+        deletes = number % 2
+        for cache in project.folder.glob("prepared/*") if deletes else ():
+            cache.unlink()
+        user.submit(*["--retrain"] * (number > 0))
+        is_fresh = read_scores(project) == pytest.approx(project.state.list_scores())
+        is_withheld = all(list_withheld_variants(project).values())
+        assert is_withheld or is_fresh, "a verdict rests on scores that the file does not give"
+        assert not deletes or (is_fresh and not is_withheld), "the advice does not help"
+        user.edit(generator.choice(["data", "data", "helper", "seeds", "variable"]))
 
 
 @both_trainers
@@ -191,10 +225,10 @@ def test_the_histories_notice_a_setting_that_is_taken_for_a_secret(tmp_path, mon
 
 @pytest.mark.release
 def test_the_histories_notice_a_record_without_ignored_data(tmp_path, monkeypatch):
-    add_events = UsedFiles.add_events
+    read_files = ProjectListing.read_files
 
-    def skip_data(self, events):
-        add_events(self, [event for event in events if not event.path.endswith(DATA_FILES)])
+    def skip_data(self, stamps):
+        return read_files(self, {path: stamp for path, stamp in stamps.items() if not path.endswith(DATA_FILES)})
 
-    monkeypatch.setattr(UsedFiles, "add_events", skip_data)
+    monkeypatch.setattr(ProjectListing, "read_files", skip_data)
     play_until_a_fault_shows(tmp_path, monkeypatch, True, ["data", "variant"])

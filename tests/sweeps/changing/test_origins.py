@@ -11,7 +11,8 @@ from mlflow import MlflowClient
 
 from minrl import open_study
 from minrl.core import keys
-from minrl.records.origin import read_origin
+from minrl.records.directory import TrialRecord
+from minrl.records.origin import Origin, read_origin, write_origin
 from minrl.sweeps.progress.conclusion import print_sweep_summary
 from minrl.sweeps.trainers.custom import command_origin
 from minrl.trainer.recording import origin_recorder
@@ -192,7 +193,7 @@ def test_a_new_file_counts_once_a_trial_reads_it(project):
     project.append(project.main, "import glob\nfor name in glob.glob('conf/*'):\n    open(name).close()\n")
     project.variants = ["a"]
     project.submit()
-    for name in ("conf/plugin.yaml", "src/analyse.py"):
+    for name in ("conf/plugin.yaml", "scores.csv"):
         project.write(name, 1)
     project.variants = ["a", "b"]
     project.submit()
@@ -215,18 +216,48 @@ def test_a_file_that_only_one_variant_writes_is_no_edit(tmp_path, monkeypatch):
     assert project.list_lines() == project.list_lines("week", "--of", "b") == []
 
 
-@pytest.mark.parametrize("is_edited", [False, True])
-@pytest.mark.parametrize("is_watched", ["0", "1"])
-def test_trials_whose_reads_were_not_watched_are_compared_with_all(project, is_watched, is_edited):
-    project.environment[command_origin.WATCH_VARIABLE] = "0"
-    project.variants = ["a"]
+def test_trials_with_an_older_record_keep_their_verdict_until_others_join(project):
+    project.submit()
+    for row in project.rows():
+        origin = read_origin(row.path)
+        write_origin(TrialRecord(row.path), Origin({name: origin.files[name] for name in project.inputs}))
+    assert "warning" not in project.submit()
+    assert project.list_lines() == []
+    project.variants.append("c")
+    assert "--accept-edit record-format" in project.submit()
+    assert project.list_lines() == ["a and c also differ in record-format"]
+    assert "another version" not in project.submit("--accept-edit", "record-format")
+    assert (project.list_lines(), project.count_trainings()) == ([], 6)
+
+
+def test_a_script_that_no_trial_reads_needs_one_answer(project):
+    project.write("plot.py", 1)
+    assert "list it in .minrlignore" in project.submit()
+    assert project.list_lines() == ["a and b also differ in plot.py"]
+    (project.folder / ".minrlignore").write_text("plot.py")
+    for value, variant in ((2, "c"), (3, "d")):
+        project.write("plot.py", value)
+        project.variants.append(variant)
+        assert "another version" not in project.submit()
+        assert project.list_lines() == []
+
+
+@both_trainers
+def test_a_terminal_is_asked_once_before_a_verdict_is_lost(project, monkeypatch):
+    questions, answers = [], [False, True]
+    monkeypatch.setattr("minrl.api.sweeping.can_ask_user", lambda: True)
+    monkeypatch.setattr("typer.confirm", lambda text, **_: questions.append(text) or answers.pop(0))
+    project.write("notes.md", 1)
+    project.submit()
+    project.write(DATA, 1)
+    project.variants.append("c")
+    assert f"add --retrain to train them again, or --accept-edit {DATA}" in project.submit(codes=(2,))
+    assert project.count_trainings() == 4
+    project.submit()
+    project.seeds.append(2)
+    project.submit()
     project.submit("--retrain")
-    assert all(read_origin(row.path).is_whole_project for row in project.rows())
-    project.write(DATA, int(is_edited))
-    project.environment[command_origin.WATCH_VARIABLE] = is_watched
-    project.variants = ["a", "b"]
-    assert ("another version" in project.submit()) is is_edited
-    assert project.list_lines() == [f"a and b also differ in {DATA}"] * is_edited
+    assert questions == ["Continue, although this costs the verdict?"] * 2
 
 
 @pytest.mark.parametrize("project", [False], indirect=True)

@@ -134,7 +134,7 @@ def test_equal_variants_never_get_a_verdict_from_an_edit(tmp_path, monkeypatch, 
 @pytest.mark.release
 def test_the_sequences_notice_a_record_without_files(tmp_path, monkeypatch, first_seed):
     monkeypatch.setattr("minrl.trainer.recording.origin_recorder.list_loaded_files", dict)
-    monkeypatch.setattr("minrl.trainer.recording.used_files.UsedFiles.add_events", lambda self, events: None)
+    monkeypatch.setattr("minrl.trainer.recording.project_listing.ProjectListing.read_files", lambda self, stamps: {})
 
     def play_many():
         for seed in range(first_seed, 20, 2):

@@ -1,18 +1,23 @@
 """A result counts only while the files that its code has read are the same. Failed evaluations are named as such."""
 
+import json
+import shutil
 import sys
+import zipfile
 from collections import OrderedDict
 
 import pytest
 
 from minrl.records.directory import MetricLine
 from minrl.records.reevaluation import choose_result_folder, write_final_metrics
+from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.running.start_log import read_start_log
 from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.sweeps.trainers.custom.open_calls import has_kernel_support
 from minrl.trainer.custom_code.loading import import_custom_object
 from minrl.trainer.evaluation.result_files import describe_loaded_files
 from tests.sweeps.changing.cheap_trainer import Study
+from tests.sweeps.changing.project import Project
+from tests.sweeps.changing.shell_study import ShellStudy
 
 RESULT = "final/all/average_at_1"
 GRADER = """import os
@@ -92,7 +97,6 @@ def test_an_edit_of_a_file_that_a_grader_reads_repeats_the_evaluation(study, mon
     assert submit(key=0.25) == ([0.25] * 4, 12)  # only the later seed lacks it
 
 
-@pytest.mark.skipif(not has_kernel_support(), reason="minrl cannot see which files a command reads")
 def test_a_custom_trainer_repeats_only_the_evaluation(study, monkeypatch):
     def submit(add, offset, codes=(0,)):
         (study.folder / "helper.py").write_text(f"OFFSET = {offset}\n")
@@ -131,3 +135,58 @@ def test_a_planned_evaluation_without_results_is_named(study, monkeypatch):
     study.minrl("sweep", "week.yaml", "--offline", codes=(1,))
     assert "the evaluation 'warm' has failed" in study.minrl("compare", "week", "--metric", "warm", codes=(2,))
     assert "neither an endpoint" in study.minrl("compare", "week", "--metric", "cold", codes=(2,))
+
+
+@pytest.fixture
+def graded(tmp_path, monkeypatch):
+    """Two equal variants, whose `evaluate` gets its bonus from a file and from a variable."""
+    study = ShellStudy(tmp_path / "project", monkeypatch)
+    study.seeds, study.keys = [0, 1], {"evaluate": "bash eval.sh {results}", "priority": ["low"]}
+    script = """. ./grader.sh; echo "{\\"accuracy\\": 0.$((40 + BONUS + ${EXTRA:-0}))}" > "$1/scores.json" """
+    study.write({"eval.sh": script, "grader.sh": "BONUS=0"})
+    return study
+
+
+def find_failure(study, *sources):
+    printed = study.minrl("compare", *sources, "--against", "low", "--json", "--no-png")
+    return Project.find_origin_failure(json.loads(printed)["comparisons"][0])
+
+
+@pytest.mark.parametrize("name", ["grader.sh", "$EXTRA"])
+def test_results_of_two_graders_get_no_verdict_until_the_sweep_repeats_them(graded, name):
+    variants, graded.variants = graded.variants, {"low": {"level": 30}}
+    graded.submit()
+    graded.write({"grader.sh": "BONUS=10"}) if name == "grader.sh" else graded.environment.update(EXTRA="10")
+    graded.variants = {"high": variants["high"]}
+    graded.keys |= {"name": "month", "priority": []}
+    graded.submit()
+    line = f"the evaluations also differ in {name}"
+    graded.minrl("export", "week", "week.zip")
+    assert find_failure(graded, "week", "month") == find_failure(graded, "week.zip", "month") == line
+    graded.variants = variants
+    assert "another version" not in graded.submit()
+    assert find_failure(graded, "month") is None
+    assert {row.metrics[RESULT] for row in read_ledger(graded.folder / "runs/month")} == {0.5}
+
+
+def test_an_edit_of_the_grader_during_a_sweep_shows_in_every_store(graded):
+    def edit(job):
+        if job.identity.variant == "high":
+            graded.write({"grader.sh": "BONUS=10"})
+
+    graded.between_steps = edit
+    graded.submit()
+    graded.minrl("sync", "week")
+    line = "the evaluations also differ in grader.sh"
+    assert find_failure(graded, "week") == line
+    shutil.rmtree(graded.sweep_dir)
+    assert find_failure(graded, "week") == line
+
+
+def test_an_archive_has_the_grader_of_the_results_that_count(graded):
+    graded.submit()
+    graded.write({"grader.sh": "BONUS=10"})
+    graded.submit()
+    graded.minrl("export", "week", "week.zip", "--code")
+    with zipfile.ZipFile(graded.folder / "week.zip") as archive:
+        assert {archive.read(name) for name in archive.namelist() if name.endswith("/grader.sh")} == {b"BONUS=10"}

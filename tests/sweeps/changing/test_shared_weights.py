@@ -8,10 +8,13 @@ import zipfile
 import pytest
 
 from minrl import open_study
+from minrl.analysis.runs.archive_weights import _list_trial_models
+from minrl.config import TrialConfig
+from minrl.config.schema import ProgramConfig
 from minrl.core import keys
 from minrl.core.file_versions import read_file_versions
 from minrl.records.checksums import write_checksums
-from minrl.records.directory import MetricLine, TrialRecord
+from minrl.records.directory import MetricLine, TrialIdentity, TrialRecord
 from minrl.records.reevaluation import choose_result_folder, write_final_metrics
 from minrl.trainer.evaluation.result_files import ResultFiles
 from tests.sweeps.changing.cheap_trainer import Study
@@ -181,6 +184,25 @@ def test_a_custom_trainer_shares_its_output_without_secrets(study, monkeypatch):
     output = study.folder / theirs["weights"][0]
     assert [(output / name).read_text() for name in ("model.pt", "tokenizer_config.json")] == ["0.5", tokens]
     assert TrialRecord(output.parent).environment()["restored_from"] == "w.zip"
+
+
+@pytest.mark.parametrize(
+    ("name", "padding", "is_packed"),
+    [
+        ("last.ckpt", 2**25, False),
+        ("model.safetensors", 10, False),
+        ("vocab.json", 0, False),
+        ("last.ckpt", 2**25, True),
+    ],
+)
+def test_a_file_of_any_size_is_left_out_if_it_has_a_secret(tmp_path, name, padding, is_packed):
+    secret = "invented-4f9c2e71b8d05a36"
+    config = TrialConfig(program=ProgramConfig(command="train {api_key}", values={"api_key": secret}))
+    record = TrialRecord(tmp_path / "runs/week/trial")
+    record.create(config, TrialIdentity("week", "a", 0, "id"), {})
+    (record.path / "output").mkdir()
+    (record.path / "output" / name).write_bytes(bytes(padding) + secret[: -1 if is_packed else None].encode())
+    assert bool(_list_trial_models(record.path, None)) is is_packed
 
 
 @pytest.mark.parametrize("keeps_state", [True, False])

@@ -1,15 +1,17 @@
 """An edit also prevents a verdict if the trials have never opened the edited file."""
 
 import json
+from collections import OrderedDict
 
 import pytest
 
+from minrl.trainer.custom_code.loading import import_custom_object
 from tests.sweeps.changing.project import Project
 from tests.sweeps.changing.shell_study import ShellStudy
 
 LOG = 'echo "{\\"step\\": 1, \\"accuracy\\": 0.$((V + $3))$2}" > "$1/log.jsonl"\n'
 USES_CACHE = "mkdir -p cache; [ -f cache/tokens ] || cat raw.txt > cache/tokens; V=$(cat cache/tokens)"
-STALE = "runs have read an outdated cache, which you must delete: cache/tokens (from raw.txt)"
+STALE = "runs may have read an old cache, which you must delete first: cache/tokens"
 
 
 class DataStudy(ShellStudy):
@@ -55,7 +57,7 @@ def test_a_new_shard_is_an_edit_and_a_note_next_to_it_is_none(study):
     assert study.find_failure() is None
 
 
-def test_a_new_file_in_a_folder_that_was_not_listed_is_no_edit(study):
+def test_a_new_file_in_a_folder_that_is_not_named_is_no_edit(study):
     study.train("V=$(cat data/0.txt)", {"data/0.txt": "10"})
     study.write({"data/1.txt": "20"})
     study.submit()
@@ -66,35 +68,35 @@ def test_a_new_file_in_a_folder_that_was_not_listed_is_no_edit(study):
 def test_training_again_on_an_outdated_cache_gives_no_verdict(study, argument, options):
     study.train(USES_CACHE, {"raw.txt": "10"}, argument)
     study.write({"raw.txt": "20"})
-    assert "delete these outdated caches" in study.submit(*options)
+    assert "may read these old files as a cache: cache/tokens" in study.submit(*options)
     assert (study.read_first_score(), study.find_failure()) == (0.4, STALE)
     (study.folder / "cache/tokens").unlink()
     study.submit()
     assert study.find_failure() == STALE
     study.submit("--retrain")
-    assert "outdated" not in study.submit()
+    assert "warning" not in study.submit()
     assert (study.read_first_score(), study.find_failure()) == (0.5, None)
 
 
-def test_the_source_of_a_cache_can_be_accepted(study):
+def test_an_old_cache_can_be_accepted(study):
     study.train(USES_CACHE, {"raw.txt": "10"})
     study.write({"raw.txt": "10\n"})
     study.submit("--retrain")
-    study.submit("--accept-edit", "raw.txt")
-    assert "outdated" not in study.submit()
+    study.submit("--accept-edit", "cache")
+    study.seeds.append(2)
+    assert "old files" not in study.submit()
     assert study.find_failure() is None
 
 
-def test_an_edit_of_a_file_that_readers_open_leaves_the_cache_valid(study):
-    study.train(f"{USES_CACHE}; V=$((V + $(cat bonus.txt)))", {"raw.txt": "10", "bonus.txt": "0"})
-    study.write({"bonus.txt": "10"})
-    study.submit("--retrain")
-    assert (study.read_first_score(), study.find_failure()) == (0.5, None)
+def test_the_cache_of_a_retired_trial_with_the_present_files_is_valid(study):
+    study.train(USES_CACHE, {"raw.txt": "10"})
+    assert "old files" not in study.submit("--retrain")
+    assert (study.read_first_score(), study.find_failure()) == (0.4, None)
 
 
 def test_settings_in_a_file_named_like_that_of_keys_count(study):
-    study.train(". ./.env; . ./.env.train", {".env": "KEY=a", ".env.train": "V=10"})
-    study.write({".env": "KEY=b", ".env.train": "V=20"})
+    study.train(". ./.env; . ./.env.train", {".env": "API_KEY=a", ".env.train": "V=10"})
+    study.write({".env": "API_KEY=b", ".env.train": "V=20"})
     study.submit()
     assert study.find_failure() == "runs have not used the submitted version of .env.train"
 
@@ -114,3 +116,34 @@ def test_minrls_trainer_notices_links_and_shards_too(tmp_path, monkeypatch):
     project.write("shards/1.csv", 1)
     project.submit()
     assert project.list_lines() == ["runs have not used the submitted version of current/d.csv, shards/1.csv"]
+
+
+CACHED_IDEA = """import os
+def idea(step, name=""):
+    if not os.path.exists(f"cache/{name}.txt"):
+        with open("raw.txt") as raw, open(f"cache/{name}.txt", "w") as cache:
+            cache.write(raw.read())
+    with open(f"cache/{name}.txt") as cache:
+        return cache.read()
+"""
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_minrls_trainer_names_an_old_cache_too(tmp_path, monkeypatch, is_old):
+    project = Project(tmp_path, monkeypatch, has_custom_trainer=False)
+    (project.folder / project.main).write_text(CACHED_IDEA)
+    (project.folder / "cache").mkdir()
+    for name in ("raw.txt", *["cache/a.txt"] * is_old):
+        project.write(name, name)
+
+    def take_step(config, path, step):
+        name = chr(round(config.algorithm.clip_ratio_high * 100))
+        (path / "used.jsonl").write_text(import_custom_object("algorithm.step", "ideas:idea", "function")(None, name))
+
+    def train(*arguments, train=project._train, **options):
+        monkeypatch.setattr("minrl.trainer.custom_code.file_reads._written", OrderedDict())  # as in a new process
+        yield from train(*arguments, **options)
+
+    project.take_step, project._train = take_step, train
+    project.submit()
+    assert project.list_lines() == [STALE.replace("tokens", "a.txt")] * is_old

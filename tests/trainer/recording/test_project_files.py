@@ -9,19 +9,20 @@ from minrl.core import file_hashes, file_versions
 from minrl.core.file_versions import matches_version, read_file_version, read_file_versions
 from minrl.records.origin import Origin
 from minrl.records.origin_differences import TrialOrigin, find_origin_differences
-from minrl.trainer.recording.project_files import find_project_root, name_project_file, read_project_files
+from minrl.trainer.recording.project_files import find_project_root, name_project_file
+from minrl.trainer.recording.project_listing import ProjectListing
 
 COUNTED = {
     "train.py": "",
     "reward.safetensors": "",
     "system.txt": "",
-    "prompts/judge.md": "",
+    "prompts/judge.j2": "",
     "conf/naïve model.yaml": "lr: 1",
     "data/train.jsonl": "",
     "launch": "#!/bin/sh",
 }
 LEFT_OUT = {
-    **dict.fromkeys(["notes.md", "README.md", "explore.ipynb", "train.log", "slurm-7.out", ".env"], ""),
+    **dict.fromkeys(["notes.txt", "plan.md", "README.md", "explore.ipynb", "train.log", "slurm-7.out", ".env"], ""),
     **dict.fromkeys(["outputs/a/config.yaml", "wandb/code/train.py", "__pycache__/a.pyc"], ""),
     **dict.fromkeys(["studies/week/submissions/0001-ab.json", "studies/week/a/code/train.py"], ""),
     **dict.fromkeys(["env/pyvenv.cfg", "env/lib/a.py"], ""),
@@ -34,6 +35,10 @@ def write_files(folder, files):
     for name, text in files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)
+
+
+def read_project_files(root):
+    return ProjectListing(root).read_project(())
 
 
 def git(folder, *arguments):
@@ -53,12 +58,13 @@ def test_code_configuration_and_data_count_but_not_notes_and_outputs(tmp_path, h
 def test_ignored_and_linked_files_count_and_git_decides_what_is_the_users(tmp_path):
     root = tmp_path / "project"
     write_files(root, {".gitignore": "scratch", "results/table.csv": "", "scratch/a.csv": "", "../disk/b.csv": ""})
+    write_files(root, {"results/score.py": "", "labels.csv": ""})
     (root / "data").symlink_to("../disk")
     (root / "scratch" / "loop").symlink_to("..")
     git(root, "init")
-    git(root, "add", "results")
+    git(root, "add", "results", "labels.csv")
     files = {name: file.is_users for name, file in read_project_files(root).items()}
-    assert files == {"results/table.csv": True, "scratch/a.csv": False, "data/b.csv": False}
+    assert files == {"results/score.py": True, "labels.csv": True, "scratch/a.csv": False, "data/b.csv": False}
 
 
 def test_names_do_not_show_the_home_folder(tmp_path, monkeypatch):

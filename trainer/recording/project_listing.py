@@ -1,0 +1,224 @@
+"""Lists a project and the folders that a command names, with the version of each file.
+
+Large data count by names, sizes and times, in one entry for each folder. So the time to read a project has a limit.
+"""
+
+import os
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from functools import cached_property
+from pathlib import Path
+from typing import NamedTuple
+
+from minrl.core.code_copy import read_from_copy
+from minrl.core.file_versions import (
+    FileStamp,
+    hash_content,
+    read_file_stamp,
+    read_file_versions,
+    read_versioned_content,
+)
+from minrl.core.no_inputs import is_document, is_machine_path, is_note, is_output_folder, is_tool_folder
+from minrl.core.notes import print_note_once
+from minrl.core.terminal import escape_unprintable
+from minrl.records.repository import list_tracked_files, read_ignore_file
+from minrl.trainer.recording.project_files import CONFIG_SUFFIXES, MAX_FILES_IN_FOLDER, SCRIPT_SUFFIXES, is_script
+
+IGNORE_FILE = ".minrlignore"
+MAX_LISTED_FILES = 1_000_000  # in the project, and in each named folder
+MAX_READ_FILES = 20_000  # of these, so many count by their content
+MAX_GROUP_BYTES = 2**30  # of the data in one top folder that count by their content
+_SMALL_BYTES = 2**20
+_CODE_SUFFIXES = (*SCRIPT_SUFFIXES, *CONFIG_SUFFIXES)
+_MINRL_KEYS = re.compile(rb"^(?:variants|claims) *:", re.MULTILINE)  # of sweep files and claims files
+
+type Stamps = Mapping[str, FileStamp]  # by absolute path
+
+
+class ListedFile(NamedTuple):
+    """A file, or the large data of a folder. is_users: it is a script, or git tracks it. Others may be outputs."""
+
+    path: str
+    version: str
+    stamp: FileStamp | None
+    is_users: bool
+
+
+class ProjectListing:
+    """The files as they are on first use. earlier: a listing whose versions still hold for unchanged files.
+
+    Attributes:
+        unread: The names of the files and folders that `IGNORE_FILE` has left out.
+    """
+
+    def __init__(self, root: Path, earlier: ProjectListing | None = None) -> None:
+        self.root, self._prefix = root, os.path.join(root, "")
+        self._home = os.path.join(os.path.realpath(os.path.expanduser("~")), "")
+        self._ignored = read_ignore_file(root / IGNORE_FILE)
+        self._versions: dict[tuple[str, FileStamp], str | None] = dict(earlier._versions) if earlier else {}
+        self._folders: dict[str, Stamps] = {}
+        self._projects: dict[tuple[str, ...], dict[str, ListedFile]] = {}
+        self.unread: set[str] = set()
+
+    def name_path(self, path: str) -> str:
+        """Like `name_project_file`, but links stay in the name. So a link with another target is another version."""
+        for prefix, start in ((self._prefix, ""), (self._home, "~/")):
+            if path.startswith(prefix):
+                return start + path.removeprefix(prefix) or "./"
+        return path
+
+    def is_unread(self, name: str) -> bool:
+        """Whether the user has said that no trial reads this file or folder."""
+        return bool(self._ignored.patterns) and self._ignored.match_file(name.lstrip("/"))
+
+    @cached_property
+    def _tracked(self) -> frozenset[str]:
+        return frozenset(self._prefix + name for name in list_tracked_files(self.root))
+
+    @cached_property
+    def stamps(self) -> Stamps:
+        """All files of the project outside its hidden folders. Of a folder for outputs, only the tracked code."""
+        code = (path for path in self._tracked if path.endswith(_CODE_SUFFIXES) and "/." not in self.name_path(path))
+        tracked = {path: stamp for path in code if not self._skip(path) and (stamp := read_file_stamp(path))}
+        return tracked | dict(self.list_folder(str(self.root)))
+
+    @cached_property
+    def _paths_by_name(self) -> Mapping[str, list[str]]:
+        paths = defaultdict(list)
+        for path in self.stamps:
+            paths[path.rpartition("/")[2]].append(path)
+        return dict(paths)
+
+    def find_by_ending(self, ending: str) -> list[str]:
+        """The project's files whose paths end with these parts."""
+        return [path for path in self._paths_by_name.get(ending.rpartition("/")[2], ()) if path.endswith(f"/{ending}")]
+
+    def find_by_stems(self, stems: Collection[str]) -> list[str]:
+        return [path for stem in stems for path in self._paths_by_stem.get(stem, ())]
+
+    @cached_property
+    def _paths_by_stem(self) -> Mapping[str, list[str]]:
+        by_stem = defaultdict[str, list[str]](list)
+        for name, paths in self._paths_by_name.items():
+            if not is_note(name) and not is_document(name):
+                by_stem[name.rpartition(".")[0]] += paths
+        return dict(by_stem)
+
+    def list_folder(self, top: str) -> Stamps:
+        if top not in self._folders:
+            stamps = self._folders[top] = dict[str, FileStamp]()
+            for path, stamp in self._walk(top):
+                if len(stamps) == MAX_LISTED_FILES:
+                    print_note_once(escape_unprintable(f"only {MAX_LISTED_FILES:,} files of {top} are recorded"))
+                    break
+                stamps[path] = stamp
+        return self._folders[top]
+
+    def _walk(self, top: str) -> Iterator[tuple[str, FileStamp]]:
+        """Follows links. Python environments and the folders of sweeps are left out."""
+        seen, real_top = set(), Path(os.path.realpath(top))
+        for folder, subfolders, names in os.walk(top, followlinks=True):
+            real = os.path.realpath(folder)
+            is_environment = "pyvenv.cfg" in names or "conda-meta" in subfolders
+            has_runs = "submissions" in subfolders and any(Path(folder).glob("submissions/[0-9]*-*.json"))
+            is_foreign = folder != str(self.root) and (is_environment or has_runs)
+            if real in seen or is_foreign or (folder != top and real_top.is_relative_to(real)):
+                subfolders.clear()
+                continue
+            seen.add(real)
+            subfolders[:] = sorted(
+                name
+                for name in subfolders
+                if not (name.startswith(".") or is_tool_folder(name) or is_output_folder(name))
+                and not self._skip(f"{folder}/{name}/")
+            )
+            for path in (f"{folder}/{name}" for name in sorted(names)):
+                if not self._skip(path) and (stamp := read_file_stamp(path)) is not None:
+                    yield path, stamp
+
+    def _skip(self, path: str) -> bool:
+        if is_unread := self.is_unread(name := self.name_path(path)):
+            self.unread.add(name)
+        return is_unread
+
+    def read_project(self, caches: tuple[str, ...]) -> dict[str, ListedFile]:
+        """The project's files that may be inputs, by name. caches: the folders of libraries' caches."""
+        if caches not in self._projects:
+            streams = _list_open_streams()
+            stamps = {
+                path: stamp
+                for path, stamp in self.stamps.items()
+                if not is_document(path) and path not in streams and not path.startswith(caches)
+            }
+            self._projects[caches] = self.read_group(stamps, str(self.root))
+        return self._projects[caches]
+
+    def is_of_machine(self, path: str, caches: tuple[str, ...]) -> bool:
+        """The project itself may be anywhere, also in /usr."""
+        return path.startswith(caches) if path.startswith(self._prefix) else is_machine_path(path, caches)
+
+    def read_group(self, stamps: Stamps, top: str) -> dict[str, ListedFile]:
+        """The files below `top` without notes, by name. Each folder at its top has its own limit for data."""
+        groups = defaultdict[str, dict[str, FileStamp]](dict)
+        for path, stamp in stamps.items():
+            if not is_note(path.rpartition("/")[2]):
+                first, slash, _ = path[len(top) + 1 :].partition("/")
+                groups[first if slash else ""][path] = stamp
+        single: dict[str, FileStamp] = {}
+        large = defaultdict(list)
+        for group in sorted(groups.values(), key=len):
+            chosen = _select_readable(group, MAX_READ_FILES - len(single))
+            single |= {path: group[path] for path in chosen}
+            for path in group.keys() - chosen:
+                large[os.path.dirname(path) + "/"].append((os.path.basename(path), group[path][:2]))
+        return self.read_files(single) | {
+            self.name_path(folder): ListedFile(folder, hash_content(repr(sorted(files)).encode()), None, False)
+            for folder, files in large.items()
+        }
+
+    def read_files(self, stamps: Stamps) -> dict[str, ListedFile]:
+        """Each by its content, except for sweep files and claims files."""
+        new = [path for path, stamp in stamps.items() if (path, stamp) not in self._versions]
+        with read_from_copy({}):
+            versions = read_file_versions([path for path in new if not _is_minrl_file(path)])
+            self._versions |= {(path, stamps[path]): versions.get(path) for path in new}
+            return {
+                self.name_path(path): ListedFile(path, version, stamp, self.is_users(path))
+                for path, stamp in stamps.items()
+                if (version := self._versions[path, stamp]) is not None
+            }
+
+    def is_users(self, path: str) -> bool:
+        has_suffix = "." in path.rpartition("/")[2]
+        is_code = path.lower().endswith(SCRIPT_SUFFIXES) if has_suffix else is_script(Path(path))
+        return is_code or path in self._tracked
+
+
+def _select_readable(stamps: Stamps, max_files: int) -> set[str]:
+    """The files that count by their content: all, or else those that are small, or else only the code."""
+    code = {path for path in stamps if path.endswith(_CODE_SUFFIXES)}
+    by_folder = defaultdict(list)
+    for path in stamps.keys() - code:
+        by_folder[path.rpartition("/")[0]].append(path)
+    data = [path for paths in by_folder.values() if len(paths) <= MAX_FILES_IN_FOLDER for path in paths]
+    for chosen in (data, [path for path in data if stamps[path][1] <= _SMALL_BYTES], []):
+        if len(code) + len(chosen) <= max_files and sum(stamps[path][1] for path in chosen) <= MAX_GROUP_BYTES:
+            return code.union(chosen)
+    return set()
+
+
+def stamp_files(paths: Iterable[str]) -> Stamps:
+    return {path: stamp for path in paths if (stamp := read_file_stamp(path)) is not None}
+
+
+def _list_open_streams() -> set[str]:
+    """The files to which some process is writing, as after `minrl work > out`."""
+    import psutil  # commands on results need no modules of the operating system
+
+    processes = psutil.process_iter(["open_files"])
+    return {file.path for process in processes for file in process.info["open_files"] or () if file.mode in ("w", "a")}
+
+
+def _is_minrl_file(path: str) -> bool:
+    return path.endswith((".yaml", ".yml")) and _MINRL_KEYS.search(read_versioned_content(path) or b"") is not None
