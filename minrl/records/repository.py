@@ -12,6 +12,7 @@ from pathspec import GitIgnoreSpec
 from minrl.core.notes import print_note_once
 from minrl.core.terminal import escape_unprintable
 
+_MAX_LOOKUPS = 100  # git searches its whole index for each path
 _STATE_TIMEOUT_S = 10  # commits are only shown to readers, so no trial waits long for them
 
 
@@ -104,7 +105,11 @@ def find_ignored_files(paths: Iterable[str]) -> set[str]:
             by_repository[root].append(path)
     ignored: set[str] = set()
     for root, files in by_repository.items():
-        listing = run_git(root, "check-ignore", "-z", "--stdin", text="\0".join(files))
+        options = ["-z", "--stdin"]
+        if len(files) > _MAX_LOOKUPS and (tracked := list_tracked_files(root)):
+            files = [file for file in files if file.removeprefix(f"{root}/") not in tracked]
+            options.append("--no-index")
+        listing = run_git(root, "check-ignore", *options, text="\0".join(files))
         if listing is None:
             name = escape_unprintable(str(root))
             print_note_once(f"git cannot read {name}, so its files count as private: try `git status` there")

@@ -6,8 +6,9 @@ Large data count by names, sizes and times, in one entry for each folder. So the
 import os
 import re
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import cached_property
+from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
@@ -28,7 +29,7 @@ from minrl.trainer.recording.project_files import CONFIG_SUFFIXES, MAX_FILES_IN_
 IGNORE_FILE = ".minrlignore"
 MAX_LISTED_FILES = 1_000_000  # in the project, and in each named folder
 MAX_READ_FILES = 20_000  # of these, so many count by their content
-MAX_GROUP_BYTES = 2**30  # of the data in one top folder that count by their content
+MAX_GROUP_BYTES = 2**30  # of the data that count by their content, in a named folder or one at the top
 _SMALL_BYTES = 2**20
 _CODE_SUFFIXES = (*SCRIPT_SUFFIXES, *CONFIG_SUFFIXES)
 _MINRL_KEYS = re.compile(rb"^(?:variants|claims) *:", re.MULTILINE)  # of sweep files and claims files
@@ -57,7 +58,7 @@ class ProjectListing:
         self._home = os.path.join(os.path.realpath(os.path.expanduser("~")), "")
         self._ignored = read_ignore_file(root / IGNORE_FILE)
         self._versions: dict[tuple[str, FileStamp], str | None] = dict(earlier._versions) if earlier else {}
-        self._folders: dict[str, Stamps] = {}
+        self._named: dict[str, Mapping[str, ListedFile]] = {}
         self._projects: dict[tuple[str, ...], dict[str, ListedFile]] = {}
         self.unread: set[str] = set()
 
@@ -70,7 +71,7 @@ class ProjectListing:
 
     def is_unread(self, name: str) -> bool:
         """Whether the user has said that no trial reads this file or folder."""
-        return bool(self._ignored.patterns) and self._ignored.match_file(name.lstrip("/"))
+        return self._ignored.match_file(name.lstrip("/"))
 
     @cached_property
     def _tracked(self) -> frozenset[str]:
@@ -81,7 +82,7 @@ class ProjectListing:
         """All files of the project outside its hidden folders. Of a folder for outputs, only the tracked code."""
         code = (path for path in self._tracked if path.endswith(_CODE_SUFFIXES) and "/." not in self.name_path(path))
         tracked = {path: stamp for path in code if not self._skip(path) and (stamp := read_file_stamp(path))}
-        return tracked | dict(self.list_folder(str(self.root)))
+        return tracked | dict(self._walked)
 
     @cached_property
     def _paths_by_name(self) -> Mapping[str, list[str]]:
@@ -106,14 +107,27 @@ class ProjectListing:
         return dict(by_stem)
 
     def list_folder(self, top: str) -> Stamps:
-        if top not in self._folders:
-            stamps = self._folders[top] = dict[str, FileStamp]()
-            for path, stamp in self._walk(top):
-                if len(stamps) == MAX_LISTED_FILES:
-                    print_note_once(escape_unprintable(f"only {MAX_LISTED_FILES:,} files of {top} are recorded"))
-                    break
-                stamps[path] = stamp
-        return self._folders[top]
+        if top.startswith(self._prefix):
+            inside = top + "/"
+            if stamps := {path: stamp for path, stamp in self._walked.items() if path.startswith(inside)}:
+                return stamps
+        return self._list_all(top)
+
+    @cached_property
+    def _walked(self) -> Stamps:
+        return self._list_all(str(self.root))
+
+    def _list_all(self, top: str) -> Stamps:
+        stamps = dict(islice(self._walk(top), MAX_LISTED_FILES))
+        if len(stamps) == MAX_LISTED_FILES:
+            print_note_once(escape_unprintable(f"only {MAX_LISTED_FILES:,} files of {top} are recorded"))
+        return stamps
+
+    def read_named(self, name: str, list_files: Callable[[], Stamps]) -> Mapping[str, ListedFile]:
+        """The files of a folder or a pattern, which all trials that name it share."""
+        if name not in self._named:
+            self._named[name] = self._read_groups([list_files()])
+        return self._named[name]
 
     def _walk(self, top: str) -> Iterator[tuple[str, FileStamp]]:
         """Follows links. Python environments and the folders of sweeps are left out."""
@@ -138,40 +152,40 @@ class ProjectListing:
                     yield path, stamp
 
     def _skip(self, path: str) -> bool:
-        if is_unread := self.is_unread(name := self.name_path(path)):
-            self.unread.add(name)
-        return is_unread
+        if not self._ignored.patterns or not self.is_unread(name := self.name_path(path)):
+            return False
+        self.unread.add(name)
+        return True
 
     def read_project(self, caches: tuple[str, ...]) -> dict[str, ListedFile]:
         """The project's files that may be inputs, by name. caches: the folders of libraries' caches."""
         if caches not in self._projects:
             streams = _list_open_streams()
-            stamps = {
-                path: stamp
-                for path, stamp in self.stamps.items()
-                if not is_document(path) and path not in streams and not path.startswith(caches)
-            }
-            self._projects[caches] = self.read_group(stamps, str(self.root))
+            groups = defaultdict[str, dict[str, FileStamp]](dict)
+            for path, stamp in self.stamps.items():
+                if not is_document(path.rpartition("/")[2]) and path not in streams and not path.startswith(caches):
+                    first, slash, _ = path.removeprefix(self._prefix).partition("/")
+                    groups[first if slash else ""][path] = stamp
+            self._projects[caches] = self._read_groups(groups.values())
         return self._projects[caches]
 
     def is_of_machine(self, path: str, caches: tuple[str, ...]) -> bool:
         """The project itself may be anywhere, also in /usr."""
         return path.startswith(caches) if path.startswith(self._prefix) else is_machine_path(path, caches)
 
-    def read_group(self, stamps: Stamps, top: str) -> dict[str, ListedFile]:
-        """The files below `top` without notes, by name. Each folder at its top has its own limit for data."""
-        groups = defaultdict[str, dict[str, FileStamp]](dict)
-        for path, stamp in stamps.items():
-            if not is_note(path.rpartition("/")[2]):
-                first, slash, _ = path[len(top) + 1 :].partition("/")
-                groups[first if slash else ""][path] = stamp
+    def _read_groups(self, groups: Iterable[Stamps]) -> dict[str, ListedFile]:
+        """The files without notes, by name. Each group has its own limit for data."""
         single: dict[str, FileStamp] = {}
         large = defaultdict(list)
-        for group in sorted(groups.values(), key=len):
+        for stamps in sorted(groups, key=len):
+            group = {path: stamp for path, stamp in stamps.items() if not is_note(path.rpartition("/")[2])}
             chosen = _select_readable(group, MAX_READ_FILES - len(single))
-            single |= {path: group[path] for path in chosen}
-            for path in group.keys() - chosen:
-                large[os.path.dirname(path) + "/"].append((os.path.basename(path), group[path][:2]))
+            for path, stamp in group.items():
+                if path in chosen:
+                    single[path] = stamp
+                else:
+                    folder, _, name = path.rpartition("/")
+                    large[folder + "/"].append((name, *stamp[:2]))
         return self.read_files(single) | {
             self.name_path(folder): ListedFile(folder, hash_content(repr(sorted(files)).encode()), None, False)
             for folder, files in large.items()

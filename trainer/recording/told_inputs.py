@@ -6,19 +6,20 @@ import re
 import sys
 import tempfile
 from collections import deque
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import partial
 from itertools import accumulate, islice
 from pathlib import Path
 from typing import NamedTuple
 
 from minrl.config.hub import find_cached_model_commit
 from minrl.core.file_versions import read_file_stamp
-from minrl.core.no_inputs import is_note, is_output_folder, is_tool_folder, list_machine_caches
+from minrl.core.no_inputs import is_output_folder, is_tool_folder, list_machine_caches
 from minrl.records.origin import BY_COMMAND
 from minrl.trainer.recording.mentions import UNKNOWN, Mentions, expand_variables, find_mentions
 from minrl.trainer.recording.packages import Environments, find_environment, split_installed_path
 from minrl.trainer.recording.project_files import CONFIG_SUFFIXES, SCRIPT_SUFFIXES
-from minrl.trainer.recording.project_listing import MAX_LISTED_FILES, ListedFile, ProjectListing, stamp_files
+from minrl.trainer.recording.project_listing import MAX_LISTED_FILES, ListedFile, ProjectListing, Stamps, stamp_files
 from minrl.trainer.recording.variables import DOTENV, DOTENV_FILES, Variables, read_mentions
 
 MAX_SCRIPTS = 2000  # that are searched for names
@@ -164,27 +165,30 @@ class ToldInputs:
         name = self._listing.name_path(path) + "/"
         if self._is_new(name, source):
             self._import_folders.append(path)
-            self._add_group(self._listing.read_group(self._listing.list_folder(path), path), name, CONFIG_SUFFIXES)
+            files = self._listing.read_named(name, partial(self._listing.list_folder, path))
+            self._add_group(files, name, CONFIG_SUFFIXES)
 
     def _add_pattern(self, pattern: str, source: str) -> None:
-        top = os.path.dirname(re.split(f"[*{UNKNOWN}]", pattern)[0])
-        escaped = "*".join(map(glob.escape, re.split(f"[*{UNKNOWN}]", pattern)))
-        name = self._listing.name_path(pattern).replace(UNKNOWN, "*")
-        if top == "/" or name in self.told or self._listing.is_of_machine(top, self.caches):
+        parts = re.split(f"[*{UNKNOWN}]", pattern)
+        top, name = os.path.dirname(parts[0]), self._listing.name_path(pattern).replace(UNKNOWN, "*")
+        if top == "/" or self._listing.is_of_machine(top, self.caches):
             return
-        matches = glob.iglob(escaped, recursive="**" in pattern)
-        paths = sorted(path for path in islice(matches, MAX_LISTED_FILES) if not is_note(os.path.basename(path)))
-        inputs = {folder: self._may_be_input(folder + "/any") for folder in set(map(os.path.dirname, paths))}
-        paths = [path for path in paths if inputs[os.path.dirname(path)]]
-        if not paths or not self._is_new(name, source):
-            return
-        stamps = dict(stamp_files(path for path in paths if not self._listing.is_unread(self._listing.name_path(path))))
+        files = self._listing.read_named(name, partial(self._list_matches, "*".join(map(glob.escape, parts))))
+        if files and self._is_new(name, source):
+            self._add_group(files, name, (*CONFIG_SUFFIXES, *SCRIPT_SUFFIXES))
+
+    def _list_matches(self, pattern: str) -> Stamps:
+        paths = sorted(islice(glob.iglob(pattern, recursive="**" in pattern), MAX_LISTED_FILES))
+        inputs = {folder for folder in set(map(os.path.dirname, paths)) if self._may_be_input(folder + "/any")}
+        paths = [path for path in paths if os.path.dirname(path) in inputs]
+        paths = [path for path in paths if not self._listing.is_unread(self._listing.name_path(path))]
+        stamps = dict(stamp_files(paths))
         for path in paths:
             if path not in stamps and os.path.isdir(path) and self._may_be_input(path):
                 stamps |= self._listing.list_folder(path)
-        self._add_group(self._listing.read_group(stamps, top), name, (*CONFIG_SUFFIXES, *SCRIPT_SUFFIXES))
+        return stamps
 
-    def _add_group(self, files: dict[str, ListedFile], source: str, searched_suffixes: tuple[str, ...]) -> None:
+    def _add_group(self, files: Mapping[str, ListedFile], source: str, searched_suffixes: tuple[str, ...]) -> None:
         for name, file in files.items():
             if name not in self.told:
                 self.told[name] = source
