@@ -70,9 +70,10 @@ def check_same_origin(runs: ComparedRuns) -> tuple[list[Condition], list[Compari
             *_describe(also_differ, list(dict.fromkeys([*causes, *graders]))),
             *_describe("runs may have read an edit of", changed),
             *_describe("runs have not used the submitted version of", outdated),
-            *_describe("runs may have read an old cache, which you must delete first:", caches),
+            *_describe("runs may have read an old cache in", caches),
         ]
-        return [make_origin_failure(runs, ", and ".join(reasons), f" with --retrain{_suggest_accepting(names)}")], notes
+        how = " with --retrain" + (" after deleting the cache" if caches else "") + _suggest_accepting(names)
+        return [make_origin_failure(runs, ", and ".join(reasons), how)], notes
     if graders:
         [reason] = _describe("the evaluations also differ in", graders)
         return [make_origin_failure(runs, reason, " again, which repeats them")], notes

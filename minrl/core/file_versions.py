@@ -13,6 +13,9 @@ from minrl.core.file_hashes import MIN_CACHED_BYTES, file_hash, hash_files
 
 FileStamp = tuple[int, int, int]
 
+SCRIPT_SUFFIXES = (".py", ".sh", ".bash", ".zsh", ".pl", ".rb", ".r", ".jl", ".js", ".lua")
+CONFIG_SUFFIXES = (".yaml", ".yml", ".toml", ".ini", ".cfg", ".gin")
+CODE_SUFFIXES = (*SCRIPT_SUFFIXES, *CONFIG_SUFFIXES)
 VERSION_DIGITS = 12
 MAX_READ_BYTES = 64 << 20
 MAX_HASHED_BYTES = 2 << 30  # the middle of a larger file counts by the time of its last change

@@ -30,7 +30,9 @@ _NOTE = re.compile(
     r"\..*|.*~|mlflow\.db.*|(?:readme|notes?|todo|changelog|license)(?:\.(?!py$|sh$)\w+)?|.*\.(?:ipynb|pyc|swp|bak)",
     re.IGNORECASE,
 )
-_DOCUMENT = re.compile(r".*\.(?:md|rst|tex|bib|pdf|html|docx|pptx|png|jpg|svg|log|out|err|zip)", re.IGNORECASE)
+_DOCUMENT = re.compile(
+    r"requirements.*\.txt|.*\.(?:md|org|rst|tex|bib|pdf|html|docx|pptx|png|jpg|svg|log|out|err|zip)", re.IGNORECASE
+)
 _TOOL_FOLDER = re.compile(
     r"\.git|__pycache__|node_modules|.*\.egg-info|unsloth_compiled_cache"
     r"|wandb|mlruns|mlartifacts|tensorboard(?:_log)?|swanlog"

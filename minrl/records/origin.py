@@ -10,6 +10,7 @@ import os
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, fields, replace
 from enum import StrEnum
+from fnmatch import fnmatchcase
 from functools import cached_property
 from graphlib import TopologicalSorter
 from pathlib import Path
@@ -56,7 +57,7 @@ class Origin:
         setup: Data, models, libraries and the type of GPU.
         commits: Of the project's repository, only for readers.
         is_whole_project: `files` has all of the project, because minrl does not see what a custom trainer reads.
-        named: The files that its settings or its commands name, and the code that only `evaluate` names.
+        named: The files that its settings or its commands name, and those that only `evaluate` names.
         possible_outputs: The files that the trial may have written, although minrl could not see it.
         changed: The files that were written while the trial ran, by anyone, with their version at its end.
         lacks_git: The whole project was listed without git. With git, a record lacks the files that git ignores.
@@ -68,8 +69,8 @@ class Origin:
         unopened: Only minrl 0.10 wrote it, and nothing uses it.
         format: `ORIGIN_FORMAT` of the release that began the trial; 0 for the first format, which ends here.
         variables: The environment variables as ``$NAME``, the settings of ``.env``, and `SWEEP_FOLDER`.
-        told: The paths that a custom trainer's command names, directly or not. Each has the script, folder or pattern
-            that names it, or `BY_COMMAND`.
+        told: The variables that code names, and the paths that a custom trainer's command names, directly or not. Each
+            has the script, folder or pattern that names it, or `BY_COMMAND`.
         outputs: The data files that were written while it ran.
         untracked: The data files that minrl's trainer has read, and that git does not track.
         unread: The files and folders of which the user has said that no trial reads them.
@@ -107,6 +108,14 @@ class Origin:
     def has_told_inputs(self) -> bool:
         """Whether it has the whole project, and what the command is told."""
         return self.is_whole_project and self.format >= ORIGIN_FORMAT
+
+    def is_told_folder_of(self, name: str) -> bool:
+        """Whether it names a folder or a pattern that would have this file."""
+        return any(name.startswith(group) or fnmatchcase(name, group) for group in self._told_groups)
+
+    @cached_property
+    def _told_groups(self) -> list[str]:
+        return [name for name in self.told if "*" in name or (name.endswith("/") and name not in self.files)]
 
     def iter_sources(self, name: str) -> Iterator[str]:
         """What has named this file, what has named that, and so on up to the command."""

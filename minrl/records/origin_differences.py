@@ -8,11 +8,11 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from minrl.core.file_versions import remove_version_detail
+from minrl.core.file_versions import CODE_SUFFIXES, remove_version_detail
 from minrl.core.no_inputs import is_output_folder
 from minrl.core.private_versions import is_keyed, is_same_version, key_version
 from minrl.records.file_changes import MIN_RUNS
-from minrl.records.origin import ABSENT, ORIGIN_FORMAT, UNKNOWN_VERSION, History, Origin, Output
+from minrl.records.origin import ABSENT, BY_COMMAND, ORIGIN_FORMAT, UNKNOWN_VERSION, History, Origin, Output
 from minrl.records.plan import EMPTY_PLAN, Plan, StoredAcceptedEdit, StoredOpenEdit
 
 GPU_TYPE = "the type of GPU"  # a name in `Origin.setup`
@@ -111,10 +111,12 @@ def collect_written_versions(origins: Collection[Origin], earlier: WrittenVersio
 
 
 def find_variant_outputs(variants: Iterable[Collection[Origin]]) -> frozenset[str]:
-    """The untracked files that a variant writes: they changed during each of its runs, from several versions."""
+    """The data files that a variant writes: they changed during each of its runs, from several versions."""
     outputs = set()
     for records in variants:
-        for name in {name for origin in records for name in origin.possible_outputs.intersection(origin.changed)}:
+        for name in {
+            name for origin in records for name in origin.changed.keys() & {*origin.possible_outputs, *origin.outputs}
+        }:
             holders = [origin for origin in records if name in origin.files]
             starts = {origin.files[name] for origin in holders}
             if len(starts) >= MIN_RUNS and all(name in origin.changed for origin in holders):
@@ -179,7 +181,7 @@ def _concerns(
     if not origin.has_told_inputs:
         return True
     if name not in origin.told:  # a file that only some variants name belongs to these
-        is_of_others = any(name in other.named for other in origins)
+        is_of_others = any(name in other.named for other in origins) and not _is_in_told_data(name, origin)
         return not is_of_others and origin.unread.isdisjoint([name, *_list_folders(name)])
     if any(source in outputs and not source.endswith("/") for source in origin.iter_sources(name)):
         return False  # only an output names it
@@ -213,11 +215,24 @@ def _list_varying_names(origins: Sequence[Origin]) -> set[str]:
     return varying.union(*(origin.changed for origin in origins))
 
 
+def _is_in_told_data(name: str, origin: Origin) -> bool:
+    """A trial may read all data in its folders, but it chooses among the config files and the scripts there."""
+    return not name.endswith(CODE_SUFFIXES) and origin.is_told_folder_of(name)
+
+
 def _select_histories(name: str, trials: Collection[TrialOrigin]) -> list[tuple[TrialOrigin, History]] | None:
     """The histories that must agree. None for an output of the trainer."""
     present = [(trial, trial.origin.histories[name]) for trial in trials if name in trial.origin.histories]
     if any(trial.origin.has_told_inputs and name in trial.origin.files for trial, _ in present):
         return _select_project_histories(name, trials, present)
+    if name.startswith("$"):  # it was not set for a trial that has had the same code
+        sources = {trial.origin.told.get(name) for trial, _ in present} - {None, BY_COMMAND}
+        unset = (trial for trial in trials if trial.origin.format and name not in trial.origin.variables)
+        return present + [
+            (trial, ((0, ABSENT),))
+            for trial in unset
+            if not sources.isdisjoint(trial.origin.told if trial.origin.is_whole_project else trial.origin.files)
+        ]
     if any(any(trial.origin.packages.get(name, ())) for trial in trials):
         # A record that could not see the trainer's own environment has the version next to minrl.
         return [entry for entry in present if name in entry[0].origin.packages or not entry[0].origin.is_whole_project]
@@ -250,16 +265,17 @@ def _select_project_histories(
     """`_select_histories` for a file in records with `has_told_inputs`. present: the histories of those with it."""
     holders = [trial.origin for trial, _ in present]
     is_data = any(name in origin.possible_outputs for origin in holders)
-    if is_data and all(origin.outputs.get(name) is Output.changed for origin in holders):
+    if all(origin.outputs.get(name) is Output.changed for origin in holders):
         versions = {version for origin in holders for version in (origin.files[name][0][1], origin.changed[name])}
-        if len(holders) == 1 or len(versions) >= MIN_VERSIONS_OF_OUTPUT:
+        if (is_data and len(holders) == 1) or len(versions) >= MIN_VERSIONS_OF_OUTPUT:
             return None
-    if any(name in origin.named for origin in holders):
-        return present
+    is_named = any(name in origin.named for origin in holders)
     sources = [set(origin.iter_sources(name)) for origin in holders if name in origin.told]
 
     def would_have_it(origin: Origin) -> bool:
         """Untracked data count only if the trial's own scripts or folders would have led to them."""
+        if is_named:
+            return _is_in_told_data(name, origin)
         return any(not names.isdisjoint(origin.told) for names in sources) if sources else not is_data
 
     lacking = (trial for trial in trials if trial.origin.has_told_inputs and name not in trial.origin.files)

@@ -3,6 +3,7 @@
 A cache from a try by hand, or from before an edit, can give one variant other data. Plans and verdicts both ask this.
 """
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import cache
@@ -27,7 +28,7 @@ from minrl.records.plan import EMPTY_PLAN, Plan, StoredRetiredOutput, StoredStal
 class RetiredOutput(NamedTuple):
     """A file that retired trials have created, with the versions that they left.
 
-    is_current: one of them had the inputs of the last submission. is_rewritten: trials write it again and again.
+    is_current: one of them had the inputs of the last submission. is_rewritten: it is no cache (`list_plain_outputs`).
     """
 
     versions: tuple[str, ...]
@@ -49,10 +50,32 @@ def list_left_versions(retired: Mapping[str, RetiredOutput]) -> WrittenVersions:
     return {name: output.versions for name, output in retired.items() if output.versions}
 
 
-def list_rewritten_files(origins: Iterable[Origin]) -> set[str]:
-    """Those that several trials have changed. A cache is written only if it is missing."""
-    counts = Counter(name for origin in origins for name, kind in origin.outputs.items() if kind is Output.changed)
-    return {name for name, count in counts.items() if count >= MIN_RUNS and not name.endswith("/")}
+def list_plain_outputs(origins: Collection[Origin]) -> set[str]:
+    """The outputs that are no caches, because a cache is written only if it is missing.
+
+    Several trials have changed the same file, or each trial has written its own file of that kind.
+    """
+    changes = Counter(name for origin in origins for name, kind in origin.outputs.items() if kind is Output.changed)
+    by_kind = defaultdict(set)
+    for name in {name for origin in origins for name in origin.outputs}:
+        by_kind[_name_kind(name)].add(name)
+    common = set(by_kind).intersection(*(map(_name_kind, origin.outputs) for origin in origins))
+    own = (by_kind[kind] for kind in common if len(origins) >= MIN_RUNS)
+    plain = {
+        name for names in own if len(names) + sum(map(changes.__getitem__, names)) >= len(origins) for name in names
+    }
+    return {name for name in plain.union(name for name in changes if changes[name] >= MIN_RUNS) if name[-1] != "/"}
+
+
+def _name_kind(name: str) -> tuple[str, str, str]:
+    """Its folder, the first word of its name, and its suffix."""
+    return dirname(name), re.split(r"[\W\d_]", basename(name))[0], PurePosixPath(name).suffix
+
+
+def _find_output_folder(name: str) -> str | None:
+    """The outermost folder above it that has a usual name for outputs."""
+    parts = name.split("/")[:-1]
+    return next(("/".join(parts[: index + 1]) for index, part in enumerate(parts) if is_output_folder(part)), None)
 
 
 class CacheFinder:
@@ -72,9 +95,10 @@ class CacheFinder:
                 self._creators[name] += [trial] if kind is Output.created else []
         self._outputs = created | self._changed
         self._changed |= {name for name, output in retired.items() if output.is_rewritten}
-        created -= list_rewritten_files(trial.origin for trial in study)
+        self._output_folders = set(filter(None, map(_find_output_folder, created)))
+        created -= list_plain_outputs([trial.origin for trial in study])
         created -= {name for name, output in retired.items() if output.is_rewritten}
-        created = {name for name in created if not any(map(is_output_folder, name.split("/")[:-1]))}
+        created = {name for name in created if _find_output_folder(name) is None}
         tops = {"", *(history[0][1] for trial in study if (history := trial.origin.variables.get(SWEEP_FOLDER)))}
         self._folders = set(map(dirname, created)) - tops
         self._names = set(map(basename, created)) - {""}
@@ -94,16 +118,21 @@ class CacheFinder:
             return True
         return any((dirname(name), kind) in self._kinds for kind in _split_name(name))
 
-    def list_caches(self, trial: TrialOrigin) -> dict[str, str]:
-        """The versions of the old files that this trial has had."""
+    def list_caches(self, trial: TrialOrigin, has_run: bool = True) -> dict[str, str]:
+        """The versions of the old files that this trial has had.
+
+        Those in a folder for outputs count only if it has written nothing there, unlike other trials.
+        """
         origin = trial.origin
-        if not origin.format or not self.knows_outputs:
+        unused = self._output_folders.difference(map(_find_output_folder, origin.outputs)) if has_run else set()
+        if not origin.format or not (self.knows_outputs or unused):
             return {}
         data = origin.possible_outputs if origin.is_whole_project else origin.untracked
         found = {
             name: origin.files[name][0][1]
             for name in origin.files.keys() & data - self._changed
-            if self.is_like_output(name) and not (name in self._retired and self._retired[name].is_current)
+            if (self.is_like_output(name) or (unused and _find_output_folder(name) in unused))
+            and not (name in self._retired and self._retired[name].is_current)
         }
         return {
             name: version

@@ -171,7 +171,7 @@ class ProjectEdits:
         remaining = {folder: tuple(name for name in found if name not in names) for folder, found in differing.items()}
 
         finder = CacheFinder([entry.record for entry in kept], retired, edits)
-        had = {cache for entry in kept for cache in finder.list_caches(entry.record).items()}
+        had = {cache for entry in kept for cache in finder.list_caches(entry.record, entry.is_finished).items()}
         caches = had | (self._list_next_caches(trials, kept, finder) if scope.trains else set())
         stale = select_stale_caches(self._stale_caches, *[[entry.origin for entry in kept]] * 2)
         self._check_accepted_names(trials, kept, {*dict(caches), *(entry["source"] for entry in stale)})
@@ -227,7 +227,7 @@ class ProjectEdits:
         first_trials = {trial.identity.variant: trial for trial in reversed(trials)}.values()
         origins = filter(None, map(self._project.record_project, first_trials))
         records = [TrialOrigin(kept[0].record.trial_id if kept else "", origin) for origin in origins]
-        return {cache for record in records for cache in finder.list_caches(record).items()}
+        return {cache for record in records for cache in finder.list_caches(record, has_run=False).items()}
 
     def _list_private_versions(
         self, kept: Sequence[KeptTrial], edits: Iterable[AcceptedEdit | OpenEdit], retired: Mapping[str, RetiredOutput]
@@ -396,7 +396,7 @@ def _list_open_edits(
             continue
         for name in differing[entry.trial.directory]:
             is_used = name in now.told if now.has_told_inputs else name in now.files
-            is_used |= name in now.variables and name in entry.origin.variables
+            is_used |= name in now.variables and bool(entry.origin.format)
             if is_used and name in now.histories and (version := now.histories[name][0][1]) != ABSENT:
                 ids_by_edit[name, version].append(entry.trial.identity.trial_id)
     return [OpenEdit(name, version, tuple(ids)) for (name, version), ids in sorted(ids_by_edit.items())]
@@ -429,7 +429,10 @@ def _list_versions(name: str, origins: Sequence[Origin]) -> tuple[str, ...]:
     if name == RECORD_FORMAT:
         return tuple(sorted(set(map(describe_format, origins))))
     versions = {version for origin in origins for _, version in origin.histories.get(name, ())}
-    if any(name not in origin.histories and (origin.is_whole_project or origin.lacks_file(name)) for origin in origins):
+    if any(
+        name not in origin.histories and (origin.is_whole_project or origin.lacks_file(name) or is_variable(name))
+        for origin in origins
+    ):
         versions.add(ABSENT)
     versions.update(origin.changed[name] for origin in origins if name in origin.changed)
     return tuple(sorted(versions))

@@ -77,11 +77,12 @@ class PresentProject:
         setup = {name: history for name, history in origin.setup.items() if name not in {*LIBRARIES, *origin.packages}}
         if scope.trains and scope.has_libraries:
             setup = {**origin.setup, **start_histories(self.reader.environments.read_versions(stored.packages))}
-        variables = {
-            name: history
-            for name, history in origin.variables.items()
-            if not name.startswith("$") or (scope.has_variables and (scope.trains or history[0][1] != ABSENT))
-        }
+        variables = dict(origin.variables)
+        for name in {name for name in (*variables, *stored.variables) if name.startswith("$")}:
+            is_unset = variables.get(name, ((0, ABSENT),))[0][1] == ABSENT
+            if not scope.has_variables or (is_unset and not scope.trains):  # it then contradicts no result
+                variables.pop(name, None)
+                variables |= {name: stored.variables[name]} if name in stored.variables else {}
         return replace(origin, setup=setup, variables=variables, packages=stored.packages)
 
     def _describe_same_files(self, trial: PlannedTrial, stored: Origin, further: Collection[str]) -> Origin:
@@ -101,12 +102,13 @@ class PresentProject:
         }
         with read_from_copy(trial.code):
             is_known = stored.format and not stored.is_whole_project
-            variables = describe_variables(trial.config, stored, root, self.reader.variables) if is_known else {}
+            variables = describe_variables(trial.config, stored, root, self.reader.variables) if is_known else Origin()
         return Origin(
             start_histories(files),
             start_histories(setup),
             format=stored.format,
-            variables=start_histories(variables),
+            variables=variables.variables,
+            told=variables.told,
             untracked=frozenset(name for name in stored.untracked if versions.get(name)),
         )
 

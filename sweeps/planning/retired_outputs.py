@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 
 from minrl.records.origin import Origin, Output
 from minrl.records.origin_differences import AcceptedEdit, TrialOrigin, collect_written_versions
-from minrl.records.possible_caches import CacheFinder, RetiredOutput, list_rewritten_files
+from minrl.records.possible_caches import CacheFinder, RetiredOutput, list_plain_outputs
 
 
 def describe_retired_outputs(
@@ -28,7 +28,7 @@ def describe_retired_outputs(
     if not names:
         return {}
     origins = [trial.origin for trial in (*retired, *kept)]
-    finder, rewritten = CacheFinder([*retired, *kept], {}, edits), list_rewritten_files(origins)
+    finder, rewritten = CacheFinder([*retired, *kept], {}, edits), list_plain_outputs(origins)
     left = collect_written_versions(origins)
     writers = {creators[name][-1].trial_id: creators[name][-1] for name in names if name not in rewritten}
     current = {

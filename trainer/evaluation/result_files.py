@@ -59,7 +59,7 @@ class PresentFiles:
 
     def __init__(self, folder: Path, outputs: Collection[str]) -> None:
         self._root, self._outputs = find_project_root(folder), outputs
-        self._variables = Variables([self._root, folder])
+        self._variables = Variables(self._root, folder)
         self._versions: dict[str, str | None] = {}
 
     def find_edits(self, files: ResultFiles) -> dict[str, str]:
@@ -98,8 +98,10 @@ def describe_loaded_files(config: TrialConfig, trial: Path) -> ResultFiles:
             written.add(name)
         else:
             read[path] = file.version
-    variables = Variables([root, get_code_folder()])
-    versions = variables.describe_code(loaded, flatten_config(config).values())
+    variables = Variables(root, get_code_folder())
+    versions, _ = variables.describe_code(
+        (name_project_file(path, root) for path in loaded), flatten_config(config).values()
+    )
     versions |= {name_project_file(path, root): version for path, version in read.items()}
     private = variables.private | {read[path] for path in find_guessable_files(read, root)}
     return ResultFiles(versions, tuple(sorted(written)), private=tuple(private))

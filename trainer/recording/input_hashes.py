@@ -10,6 +10,7 @@ from minrl.config import ModelConfig, TaskConfig, TrialConfig
 from minrl.config.trainings import list_trainings
 from minrl.core.errors import ConfigError
 from minrl.core.file_hashes import hash_json
+from minrl.core.file_versions import SCRIPT_SUFFIXES
 from minrl.core.files import parse_user_path
 from minrl.records.directory import TrialRecord
 from minrl.records.environment import TrialEnvironment
@@ -27,7 +28,6 @@ from minrl.trainer.custom_code.static_analysis import hash_indirect_imports
 from minrl.trainer.custom_code.task_loading import data_path_parameters
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.recording.content_hashes import hash_path_contents, pretrained_model_hash
-from minrl.trainer.recording.project_files import SCRIPT_SUFFIXES
 
 MODULE_PREFIX = "module "  # of a label
 TOOLS_INPUT = "the descriptions of the tools"  # the model reads them, but the hashes of modules have no docstrings

@@ -13,6 +13,7 @@ from minrl.config.compose import flatten_config
 from minrl.config.hub import find_cached_model_commit
 from minrl.config.machine import find_local_model_folder
 from minrl.core.file_versions import (
+    CODE_SUFFIXES,
     VERSION_DIGITS,
     read_file_stamp,
     read_file_version,
@@ -49,11 +50,8 @@ from minrl.trainer.recording.data_versions import hash_datasets
 from minrl.trainer.recording.environment import find_package_version, list_gpu_names
 from minrl.trainer.recording.packages import Environments
 from minrl.trainer.recording.project_files import (
-    CONFIG_SUFFIXES,
-    SCRIPT_SUFFIXES,
     ProjectLinks,
     find_project_root,
-    locate_project_file,
     name_project_file,
 )
 from minrl.trainer.recording.variables import Variables
@@ -96,7 +94,7 @@ class OriginRecorder:
     def __init__(self, record: TrialRecord, config: TrialConfig, step: int) -> None:
         self._record, self._has_custom_code = record, has_custom_code(config)
         self._root = find_project_root(get_code_folder())
-        self._config, self._variables = config, Variables([self._root, get_code_folder()])
+        self._config, self._variables = config, Variables(self._root, get_code_folder())
         self._name_file = cache(partial(name_project_file, root=self._root))
         self._names: dict[str, str] = {}
         self._described: set[tuple[str, str]] = set()  # the names and versions that `_describe_new_files` has had
@@ -174,7 +172,7 @@ class OriginRecorder:
 
     def _describe_new_files(self, origin: Origin, paths: Mapping[str, str]) -> Origin:
         """What follows from files that the trial has just loaded, or loaded again. paths: by their names."""
-        data = {name: path for name, path in paths.items() if not name.endswith((*SCRIPT_SUFFIXES, *CONFIG_SUFFIXES))}
+        data = {name: path for name, path in paths.items() if not name.endswith(CODE_SUFFIXES)}
         tracked = list_tracked_files(self._root) if data else frozenset()
         untracked = frozenset(data.keys() - tracked - origin.setup.keys())
         variables = describe_variables(self._config, origin, self._root, self._variables)
@@ -182,7 +180,7 @@ class OriginRecorder:
         versions = {
             origin.files[name][-1][1] for name in paths.keys() - origin.setup.keys() if paths[name] in guessable
         }
-        found = Origin(variables=start_histories(variables), untracked=untracked)
+        found = replace(variables, untracked=untracked)
         return found.with_private(versions | self._variables.private)
 
     def _describe_outputs(self) -> Origin:
@@ -198,15 +196,15 @@ def name_sweep_folder(folder: Path, root: Path) -> str:
     return os.path.relpath(os.path.realpath(folder), root)
 
 
-def describe_variables(config: TrialConfig, origin: Origin, root: Path, variables: Variables) -> dict[str, str]:
-    """`Origin.variables` for minrl's trainer, if its code has loaded the files of `origin`.
+def describe_variables(config: TrialConfig, origin: Origin, root: Path, variables: Variables) -> Origin:
+    """The variables for minrl's trainer, if its code has loaded the files of `origin`.
 
     The sweep's folder counts only if that code reads further files, which may be others in another folder.
     """
-    paths = (locate_project_file(name, root) for name in origin.files)
-    found = variables.describe_code(paths, flatten_config(config).values())
-    reads_files = not origin.files.keys() <= origin.named
-    return found | ({SWEEP_FOLDER: name_sweep_folder(get_code_folder(), root)} if reads_files else {})
+    versions, sources = variables.describe_code(origin.files, flatten_config(config).values())
+    if not origin.files.keys() <= origin.named:
+        versions[SWEEP_FOLDER] = name_sweep_folder(get_code_folder(), root)
+    return Origin(variables=start_histories(versions), told=sources)
 
 
 def list_commits(root: Path) -> tuple[str, ...]:

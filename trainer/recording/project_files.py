@@ -11,12 +11,11 @@ from itertools import islice
 from pathlib import Path
 
 from minrl.core.code_copy import find_copied_source
+from minrl.core.file_versions import CONFIG_SUFFIXES, SCRIPT_SUFFIXES
 from minrl.records.repository import IgnoreRules, find_repository
 
 MAX_FILES_IN_FOLDER = 1000
-CONFIG_SUFFIXES = (".yaml", ".yml", ".toml", ".ini", ".cfg", ".gin")
 MAX_CODE_BYTES = 2**20
-SCRIPT_SUFFIXES = (".py", ".sh", ".bash", ".zsh", ".pl", ".rb", ".r", ".jl", ".js", ".lua")
 
 
 def is_script(file: Path) -> bool:

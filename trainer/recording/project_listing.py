@@ -14,6 +14,8 @@ from typing import NamedTuple
 
 from minrl.core.code_copy import read_from_copy
 from minrl.core.file_versions import (
+    CODE_SUFFIXES,
+    SCRIPT_SUFFIXES,
     FileStamp,
     hash_content,
     read_file_stamp,
@@ -24,14 +26,13 @@ from minrl.core.no_inputs import is_document, is_machine_path, is_note, is_outpu
 from minrl.core.notes import print_note_once
 from minrl.core.terminal import escape_unprintable
 from minrl.records.repository import list_tracked_files, read_ignore_file
-from minrl.trainer.recording.project_files import CONFIG_SUFFIXES, MAX_FILES_IN_FOLDER, SCRIPT_SUFFIXES, is_script
+from minrl.trainer.recording.project_files import MAX_FILES_IN_FOLDER, is_script
 
 IGNORE_FILE = ".minrlignore"
 MAX_LISTED_FILES = 1_000_000  # in the project, and in each named folder
 MAX_READ_FILES = 20_000  # of these, so many count by their content
 MAX_GROUP_BYTES = 2**30  # of the data that count by their content, in a named folder or one at the top
 _SMALL_BYTES = 2**20
-_CODE_SUFFIXES = (*SCRIPT_SUFFIXES, *CONFIG_SUFFIXES)
 _MINRL_KEYS = re.compile(rb"^(?:variants|claims) *:", re.MULTILINE)  # of sweep files and claims files
 
 type Stamps = Mapping[str, FileStamp]  # by absolute path
@@ -80,7 +81,7 @@ class ProjectListing:
     @cached_property
     def stamps(self) -> Stamps:
         """All files of the project outside its hidden folders. Of a folder for outputs, only the tracked code."""
-        code = (path for path in self._tracked if path.endswith(_CODE_SUFFIXES) and "/." not in self.name_path(path))
+        code = (path for path in self._tracked if path.endswith(CODE_SUFFIXES) and "/." not in self.name_path(path))
         tracked = {path: stamp for path in code if not self._skip(path) and (stamp := read_file_stamp(path))}
         return tracked | dict(self._walked)
 
@@ -96,13 +97,14 @@ class ProjectListing:
         return [path for path in self._paths_by_name.get(ending.rpartition("/")[2], ()) if path.endswith(f"/{ending}")]
 
     def find_by_stems(self, stems: Collection[str]) -> list[str]:
+        """The scripts and config files that have these names without their suffix."""
         return [path for stem in stems for path in self._paths_by_stem.get(stem, ())]
 
     @cached_property
     def _paths_by_stem(self) -> Mapping[str, list[str]]:
         by_stem = defaultdict[str, list[str]](list)
         for name, paths in self._paths_by_name.items():
-            if not is_note(name) and not is_document(name):
+            if name.endswith(CODE_SUFFIXES) and not is_note(name):
                 by_stem[name.rpartition(".")[0]] += paths
         return dict(by_stem)
 
@@ -211,7 +213,7 @@ class ProjectListing:
 
 def _select_readable(stamps: Stamps, max_files: int) -> set[str]:
     """The files that count by their content: all, or else those that are small, or else only the code."""
-    code = {path for path in stamps if path.endswith(_CODE_SUFFIXES)}
+    code = {path for path in stamps if path.endswith(CODE_SUFFIXES)}
     by_folder = defaultdict(list)
     for path in stamps.keys() - code:
         by_folder[path.rpartition("/")[0]].append(path)

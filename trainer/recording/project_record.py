@@ -14,7 +14,7 @@ from minrl.records.copy_rules import find_guessable_files
 from minrl.records.origin import ORIGIN_FORMAT, SWEEP_FOLDER, Origin, start_histories
 from minrl.trainer.recording.origin_recorder import LIBRARIES, list_commits, name_sweep_folder
 from minrl.trainer.recording.packages import Environments
-from minrl.trainer.recording.project_files import SCRIPT_SUFFIXES, name_project_file
+from minrl.trainer.recording.project_files import name_project_file
 from minrl.trainer.recording.project_listing import ListedFile, ProjectListing
 from minrl.trainer.recording.told_inputs import Command, ToldInputs
 from minrl.trainer.recording.variables import DOTENV, Variables
@@ -34,7 +34,7 @@ class ProjectReader:
     def __init__(self, root: Path, folder: Path, earlier: ProjectReader | None = None) -> None:
         self.root, self._folder = root, folder
         self.listing: ProjectListing = ProjectListing(root, earlier.listing if earlier else None)
-        self.variables = Variables([root, folder])
+        self.variables = Variables(root, folder)
         self.environments: Environments = earlier.environments if earlier else Environments(root)
 
     @cached_property
@@ -53,7 +53,7 @@ class ProjectReader:
                 listed = ListedFile(str(path), version, read_file_stamp(path), self.listing.is_users(str(path)))
                 files[name_project_file(path, self.root)] = listed
         named = {name_project_file(path, self.root) for path in (*training.files, *evaluation.files)}
-        graders = {name for name in evaluates.files.keys() - trains.told.keys() if name.endswith(SCRIPT_SUFFIXES)}
+        graders = evaluates.files.keys() - evaluates.members - trains.told.keys()
         packages = self.environments.find_packages({*LIBRARIES, *trains.imports}, trains.environments)
         variables = {
             DOTENV: self.variables.read_version(DOTENV),

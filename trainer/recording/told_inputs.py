@@ -13,12 +13,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from minrl.config.hub import find_cached_model_commit
-from minrl.core.file_versions import read_file_stamp
+from minrl.core.file_versions import CODE_SUFFIXES, CONFIG_SUFFIXES, read_file_stamp
 from minrl.core.no_inputs import is_output_folder, is_tool_folder, list_machine_caches
 from minrl.records.origin import BY_COMMAND
 from minrl.trainer.recording.mentions import UNKNOWN, Mentions, expand_variables, find_mentions
 from minrl.trainer.recording.packages import Environments, find_environment, split_installed_path
-from minrl.trainer.recording.project_files import CONFIG_SUFFIXES, SCRIPT_SUFFIXES
 from minrl.trainer.recording.project_listing import MAX_LISTED_FILES, ListedFile, ProjectListing, Stamps, stamp_files
 from minrl.trainer.recording.variables import DOTENV, DOTENV_FILES, Variables, read_mentions
 
@@ -29,7 +28,7 @@ _HUB_NAME = re.compile(r"\w[\w.-]*/\w[\w.-]*")
 class Command(NamedTuple):
     """text: with its values filled in. files: those that it names itself.
 
-    values: each also names the project's files that have it as their name without the suffix.
+    values: each also names the project's code that has it as its name without the suffix.
     """
 
     text: str = ""
@@ -44,6 +43,7 @@ class ToldInputs:
         files: By name, as on the disk.
         told: As in `Origin`.
         chosen: The names of the files that a value names without their suffix.
+        members: The names of those that only a folder or a pattern names.
         variables, models: Their versions by name. A model's is its commit on the Hugging Face Hub.
         environments: The Python environments that it names.
         imports: The top-level names of the modules that it may import.
@@ -57,7 +57,7 @@ class ToldInputs:
         self._packages = packages
         self._pending = deque[tuple[Mentions, str, str]]()  # each with its name and its folder
         self._searched: set[str] = set()
-        self._members: set[str] = set()  # the files that only a folder or a pattern names
+        self.members: set[str] = set()
         self._import_folders = [self._folder, *self._values.get("PYTHONPATH", "").split(os.pathsep)]
         self.files: dict[str, ListedFile] = {}
         self.told: dict[str, str] = {}
@@ -83,12 +83,13 @@ class ToldInputs:
         self._pending += [(settings, DOTENV, self._folder)] if command.text else []
         self.told[DOTENV] = BY_COMMAND
 
-        found = []
+        found: dict[str, Mentions] = {}
         while self._pending:
             mentions, source, source_folder = self._pending.popleft()
             self._follow(mentions, source, source_folder)
-            found += [mentions] if mentions is not settings else []
-        self.variables = variables.read_versions(found)
+            found |= {source: mentions} if mentions is not settings else {}
+        self.variables, sources = variables.read_versions(found)
+        self.told |= sources
         self.files = {name: file for name, file in self.files.items() if not file.path.startswith(self.caches)}
 
     def _add_caches(self, folders: Iterable[str]) -> None:
@@ -99,8 +100,13 @@ class ToldInputs:
         bases = list(dict.fromkeys([self._folder, folder]))
         caches = (expand_variables(path, self._values) for path in mentions.caches)
         self._add_caches(_join(self._folder, path) + "/" for path in caches)
-        for word in mentions.list_paths(self._values):
-            self._add_word(word, source, bases)
+        words = mentions.list_paths(self._values)
+        # A script names a folder for outputs to write into it, or the name is a mere word. Only its parts count.
+        outputs = [word for word in words if source != BY_COMMAND and is_output_folder(os.path.normpath(word))]
+        for word in words:
+            if word not in outputs:
+                below = outputs if word.startswith(UNKNOWN) else ()
+                self._add_word(word, source, [*bases, *(_join(self._folder, name) for name in below)])
         for module in mentions.list_modules():
             self._add_module(module, source, folder)
 
@@ -111,8 +117,8 @@ class ToldInputs:
             word = word[1:]
         if not re.search(r"[^\W_]", word) or word.startswith(UNKNOWN):
             return
-        if source != BY_COMMAND and is_output_folder(word.removeprefix("./").partition(UNKNOWN)[0].rstrip("/")):
-            return  # it is there to write into, or a mere word
+        if source != BY_COMMAND and is_output_folder(os.path.normpath(word)):
+            return
         if UNKNOWN in word or "*" in word:
             for base in bases:
                 self._add_pattern(_join(base, word), source)
@@ -149,7 +155,7 @@ class ToldInputs:
 
     def _add_file(self, path: str, source: str) -> None:
         name = self._listing.name_path(path)
-        if name in self._members and path not in self._searched:
+        if name in self.members and path not in self._searched:
             del self.told[name]  # its own mention says more than that of its folder
         if self._is_new(name, source):
             self._read_file(path)
@@ -157,7 +163,7 @@ class ToldInputs:
     def _read_file(self, path: str) -> None:
         found = self._listing.read_files(stamp_files([path]))
         self.files |= found
-        self._members.discard(self._listing.name_path(path))
+        self.members.discard(self._listing.name_path(path))
         if found or read_file_stamp(path) is None:  # it is no sweep file, or only its copy is left
             self._search(path)
 
@@ -175,7 +181,7 @@ class ToldInputs:
             return
         files = self._listing.read_named(name, partial(self._list_matches, "*".join(map(glob.escape, parts))))
         if files and self._is_new(name, source):
-            self._add_group(files, name, (*CONFIG_SUFFIXES, *SCRIPT_SUFFIXES))
+            self._add_group(files, name, CODE_SUFFIXES)
 
     def _list_matches(self, pattern: str) -> Stamps:
         paths = sorted(islice(glob.iglob(pattern, recursive="**" in pattern), MAX_LISTED_FILES))
@@ -192,7 +198,7 @@ class ToldInputs:
         for name, file in files.items():
             if name not in self.told:
                 self.told[name] = source
-                self._members.add(name)
+                self.members.add(name)
             self.files.setdefault(name, file)
             if name.endswith(searched_suffixes):
                 self._search(file.path)

@@ -4,19 +4,19 @@ Secrets follow the rule for settings: a certain one does not count, and a guesse
 """
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from dotenv import dotenv_values
 
 from minrl.core.code_copy import find_copied_source
-from minrl.core.file_versions import hash_content, read_file_stamp
+from minrl.core.file_versions import CODE_SUFFIXES, hash_content, read_file_stamp
 from minrl.core.masking import find_secrets, mask_certain_secrets
 from minrl.core.no_inputs import is_machine_variable
 from minrl.core.secret_names import Suspicion, rate_name
-from minrl.records.origin import ABSENT
+from minrl.records.origin import ABSENT, BY_COMMAND
 from minrl.trainer.recording.mentions import Mentions, find_mentions
-from minrl.trainer.recording.project_files import CONFIG_SUFFIXES, MAX_CODE_BYTES, SCRIPT_SUFFIXES
+from minrl.trainer.recording.project_files import MAX_CODE_BYTES, locate_project_file
 
 DOTENV = ".env"  # its name in records
 DOTENV_FILES = (".env", ".env.local")
@@ -24,52 +24,63 @@ _MAX_SETTINGS_BYTES = 2**16  # a larger JSON file, or file without a suffix, is 
 
 
 class Variables:
-    """The variables of this process as they are now. folders: those that may have a `.env`; later ones win.
+    """The variables of this process as they are now. root, folder: those of the project and of the sweep file.
 
     Attributes:
-        values: Those of the environment, and else of `.env`.
+        dotenv: The settings in the `.env` files of these two folders.
+        values: Those of the environment, and else of `dotenv`.
         private: The private ones among the versions that were read.
     """
 
-    def __init__(self, folders: Iterable[Path]) -> None:
-        files = [folder / name for folder in folders for name in DOTENV_FILES if os.path.isfile(folder / name)]
-        settings = (dotenv_values(file, interpolate=False, encoding="latin-1") for file in files)
-        self.dotenv = {name: value or "" for values in settings for name, value in values.items()}
+    def __init__(self, root: Path, folder: Path) -> None:
+        self._root = root
+        self.dotenv = _read_dotenv(root) | _read_dotenv(folder)
         self.values = {**self.dotenv, **os.environ}
         self.private: set[str] = set()
 
-    def read_versions(self, mentions: Iterable[Mentions]) -> dict[str, str]:
-        """Those of the variables that are named, by their names in records."""
-        names = {name for found in mentions for name in found.list_variables(self.values) if _counts(name)}
-        return {f"${name}": self.read_version(f"${name}") for name in sorted(names)}
+    def read_versions(self, mentions: Mapping[str, Mentions]) -> tuple[dict[str, str], dict[str, str]]:
+        """The versions of what these files name, and the file that names each variable. All are by recorded name.
+
+        Code that loads a `.env` may find it in any folder above itself.
+        """
+        sources: dict[str, str] = {}
+        files = set()
+        for source, found in mentions.items():
+            sources = {f"${name}": source for name in found.list_variables(self.values) if _counts(name)} | sources
+            if any(name.startswith("dotenv") for name in found.modules) or any(DOTENV in text for text in found.texts):
+                folders = () if source.startswith(("/", "~/")) else Path(source).parents
+                files |= {DOTENV, *(str(folder / DOTENV) for folder in folders)}
+        return {name: self.read_version(name) for name in sorted({*sources, *files})}, sources
 
     def read_version(self, recorded_name: str) -> str:
-        if recorded_name == DOTENV:
-            settings = {name: value for name, value in sorted(self.dotenv.items()) if _counts(name)}
+        if is_file := not recorded_name.startswith("$"):
+            found = self.dotenv if recorded_name == DOTENV else _read_dotenv((self._root / recorded_name).parent)
+            settings = {name: value for name, value in sorted(found.items()) if _counts(name)}
         else:
-            name = recorded_name.removeprefix("$")
-            settings = {name: self.values[name]} if name in self.values else {}
+            settings = {name: self.values[name] for name in [recorded_name[1:]] if name in self.values}
         if not settings:
             return ABSENT
         version = hash_content(repr(mask_certain_secrets(settings)).encode())
-        if recorded_name == DOTENV or find_secrets(settings):
+        if is_file or find_secrets(settings):
             self.private.add(version)
         return version
 
-    def describe_code(self, paths: Iterable[str], settings: Iterable[object]) -> dict[str, str]:
-        """For minrl's trainer: the versions that these files and settings name, and of `.env` if they load it."""
-        code = (path for path in paths if path.endswith((*SCRIPT_SUFFIXES, *CONFIG_SUFFIXES)))
+    def describe_code(self, names: Iterable[str], settings: Iterable[object]) -> tuple[dict[str, str], dict[str, str]]:
+        """`read_versions` for minrl's trainer, whose code has loaded the files with these names."""
+        code = (name for name in names if name.endswith(CODE_SUFFIXES))
+        mentions = {name: found for name in code if (found := read_mentions(locate_project_file(name, self._root)))}
         in_settings = Mentions((), words=find_mentions(" ".join(map(str, settings))).words)
-        mentions = [*filter(None, map(read_mentions, code)), in_settings]
-        loads_dotenv = any(
-            any(name.startswith("dotenv") for name in found.modules) or any(DOTENV in text for text in found.texts)
-            for found in mentions
-        )
-        return self.read_versions(mentions) | ({DOTENV: self.read_version(DOTENV)} if loads_dotenv else {})
+        return self.read_versions(mentions | {BY_COMMAND: in_settings})
+
+
+def _read_dotenv(folder: Path) -> dict[str, str]:
+    files = (folder / name for name in DOTENV_FILES if os.path.isfile(folder / name))
+    settings = (dotenv_values(file, interpolate=False, encoding="latin-1") for file in files)
+    return {name: value or "" for values in settings for name, value in values.items()}
 
 
 def is_variable(recorded_name: str) -> bool:
-    return recorded_name == DOTENV or recorded_name.startswith("$")
+    return os.path.basename(recorded_name) == DOTENV or recorded_name.startswith("$")
 
 
 def _counts(name: str) -> bool:
@@ -79,7 +90,7 @@ def _counts(name: str) -> bool:
 def read_mentions(path: str) -> Mentions | None:
     """Those of a script or a config file, or of its submitted copy. None for data."""
     name = os.path.basename(path).lower()
-    is_code = name.endswith((*SCRIPT_SUFFIXES, *CONFIG_SUFFIXES))
+    is_code = name.endswith(CODE_SUFFIXES)
     if (content := find_copied_source(path)) is None:
         may_be_settings = name.endswith((".json", ".env")) or name.startswith(".") or "." not in name
         limit = MAX_CODE_BYTES if is_code else _MAX_SETTINGS_BYTES if may_be_settings else -1

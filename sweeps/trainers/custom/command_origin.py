@@ -14,7 +14,7 @@ from minrl.records.origin_differences import GPU_TYPE
 from minrl.sweeps.trainers.custom.inputs import CommandInputs
 from minrl.trainer.evaluation.result_files import ResultFiles
 from minrl.trainer.recording.origin_recorder import describe_gpu
-from minrl.trainer.recording.project_files import is_code
+from minrl.trainer.recording.project_files import is_code, is_script
 from minrl.trainer.recording.project_listing import ListedFile
 from minrl.trainer.recording.project_record import ProjectReader, ProjectRecord
 
@@ -108,16 +108,15 @@ def _continue(stored: Origin, step: int, started: Origin) -> Origin:
 
 
 def _add_changes(origin: Origin, start: ProjectRecord, end: ProjectRecord) -> Origin:
-    """Data that were written may be outputs. A script or a tracked file that has changed was edited."""
-    changed, outputs = {}, {}
+    """Data that were written may be outputs. A script that has changed was edited."""
+    changed, outputs = dict[str, str](), dict[str, Output]()
     for name, file in start.files.items():
         after = end.files.get(name)
         if _is_untouched(file, after) or name not in origin.files:
             continue
-        if not file.is_users:
-            outputs[name] = Output.changed
         if not file.is_users or after is None or after.version != file.version:
             changed[name] = after.version if after else ABSENT
+            outputs |= {} if is_script(Path(file.path)) else {name: Output.changed}
     new = {name: file for name, file in end.files.items() if name not in start.files and not file.is_users}
     outputs |= dict.fromkeys(new, Output.created)
     rewritten = {name: end.files[name] for name in end.files.keys() & origin.written.keys() - origin.files.keys()}

@@ -11,7 +11,7 @@ from tests.sweeps.changing.shell_study import ShellStudy
 
 LOG = 'echo "{\\"step\\": 1, \\"accuracy\\": 0.$((V + $3))$2}" > "$1/log.jsonl"\n'
 USES_CACHE = "mkdir -p cache; [ -f cache/tokens ] || cat raw.txt > cache/tokens; V=$(cat cache/tokens)"
-STALE = "runs may have read an old cache, which you must delete first: cache/tokens"
+STALE = "runs may have read an old cache in cache/tokens"
 
 
 class DataStudy(ShellStudy):

@@ -111,6 +111,8 @@ def test_a_command_runs_without_a_filter_and_may_gain_privileges(commands):
         ("train.py", "open(f'OUTSIDE/{split}.jsonl')", "OUTSIDE/test.jsonl"),
         ("train.py", "open(os.environ['SHARED'] + name)", "OUTSIDE/a.txt"),
         ("train.py", "sys.path.append('OUTSIDE'); from lab import marking", "OUTSIDE/lab/marking.py"),
+        ("train.py", "OUT = Path('outputs'); load(OUT / 'sft' / 'm.bin')", "outputs/sft/m.bin"),
+        ("train.py", "load(f'checkpoints/{BASE}/m.bin')", "checkpoints/sft/m.bin"),
         ("train.py", "from lab.main import run", "OUTSIDE/deep.txt"),
         ("train.sh", "python -m lab.main", "OUTSIDE/deep.txt"),
         ("train.sh", "cd src/lab && python main.py", "OUTSIDE/deep.txt"),
@@ -160,6 +162,7 @@ def test_comments_and_the_machines_folders_name_no_input(commands, monkeypatch, 
         ("train.py", "os.getenv('LEVEL', 3)", True),
         ("train.py", "if 'LEVEL' in environ: pass", True),
         ("train.yaml", "level: ${oc.env:LEVEL,3}", True),
+        ("train.py", "[os.getenv(name) for name in ('LEVEL', 'RATE')]", True),
         ("train.sh", "# echo $LEVEL", False),
         ("train.py", "LEVEL = 3", False),
     ],
@@ -185,6 +188,41 @@ def test_keys_and_the_machines_variables_do_not_count(commands, monkeypatch):
     commands.write({".env": "JUDGE_API_KEY=invented\nMODE=lenient"})
     commands.record("bash train.sh")
     assert commands.list_differences() == [".env"]
+
+
+def test_a_dotenv_next_to_the_script_and_a_computed_variable_count(commands, monkeypatch):
+    commands.write({"src/train.py": "import dotenv\nos.getenv(f'GRPO_{name}')"})
+    commands.record("python src/train.py")
+    commands.write({"src/.env": "MODE=lenient"})
+    monkeypatch.setenv("GRPO_SCALE", "2")
+    commands.record("python src/train.py")
+    assert commands.list_differences() == ["$GRPO_SCALE", "src/.env"]
+
+
+@pytest.mark.parametrize("value", ["dapo", "data/dapo.csv"])
+def test_new_data_in_a_shared_folder_count_even_if_one_variant_names_them(commands, value):
+    commands.write({"data/a.csv": ""})
+    commands.record("train data {idea}", idea="grpo")
+    commands.write({"data/dapo.csv": ""})
+    commands.record("train data {idea}", idea=value)
+    assert commands.list_differences() == ["data/dapo.csv"]
+
+
+def test_a_tracked_table_and_a_file_of_each_trial_are_outputs(commands):
+    commands.write({"train.sh": "echo $1 >> results.csv; echo > eval_$1.json", "results.csv": "", "eval_42.json": ""})
+    subprocess.run(["git", "add", "--force", "results.csv"], cwd=commands.root, check=True)
+    for seed in "012":
+        commands.run("bash train.sh {number}", number=seed)
+    assert commands.list_differences() == commands.list_caches() == []
+
+
+@pytest.mark.parametrize("resumes", [False, True])
+def test_an_old_checkpoint_counts_if_a_trial_has_written_none(commands, resumes):
+    commands.write({"train.sh": "[ -e outputs/$1.pt ] || echo > outputs/$1.pt"})
+    commands.write({f"outputs/{'a' if resumes else 'by_hand'}.pt": ""})
+    for idea in "ab":
+        commands.run("bash train.sh {idea}", idea=idea)
+    assert commands.list_caches() == ["outputs/a.pt"] * resumes
 
 
 def test_a_path_in_the_settings_of_dotenv_counts(commands):
