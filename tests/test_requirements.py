@@ -20,7 +20,13 @@ OPTIONAL = [
 
 OTHER_TRAINERS = ROOT / "sweeps" / "specs"  # their scripts run in the environments of TRL and verl
 IMPORT = re.compile(r"^ *(?:from (\w+)[\w.]* import |import (\w+)[\w.]*(?: as \w+)?(?:$|  #))", re.MULTILINE)
-PACKAGE_OF = {"google": "protobuf", "hydra": "hydra-core", "pynvml": "nvidia-ml-py", "yaml": "pyyaml"}
+PACKAGE_OF = {
+    "google": "protobuf",
+    "hydra": "hydra-core",
+    "pynvml": "nvidia-ml-py",
+    "dotenv": "python-dotenv",
+    "yaml": "pyyaml",
+}
 
 
 def imported(file: Path) -> set[str]:

@@ -63,6 +63,15 @@ def hash_uncopied_inputs(trial: PlannedTrial) -> dict[str, str]:
         return trial.files.hash_uncopied(trial.code, bool(trial.private_files))
 
 
+def list_private_versions(trials: Sequence[PlannedTrial]) -> set[str]:
+    """Those of the hashes of the trials' named files that must stay in the runs folder."""
+    private: set[str] = set()
+    for trial in {get_files_key(trial): trial for trial in trials}.values():
+        with use_kept_code(trial):
+            private.update(trial.files.list_private_versions())
+    return private
+
+
 def get_files_key(trial: PlannedTrial) -> tuple[str, int | None]:
     """Equal for the trials of a sweep that have the same files."""
     return trial.identity.point, trial.files.seed

@@ -10,7 +10,7 @@ from minrl.records.looks import list_earlier_looks, list_trial_ids
 from minrl.records.plan import EMPTY_PLAN, Plan, get_sweep_id, list_submission_files, parse_submission_number, read_plan
 from minrl.records.result_versions import RESULTS_VERSION
 from minrl.records.search import select_needed_trials
-from minrl.sweeps.planning.code import get_files_key
+from minrl.sweeps.planning.code import list_private_versions
 from minrl.sweeps.planning.evaluations import build_evaluations_entry
 from minrl.sweeps.planning.plan_settings import build_plan_settings
 from minrl.sweeps.planning.retraining import list_retrainings
@@ -45,9 +45,7 @@ def _build_plan_from_file(sweep: PlannedSweep, options: RunOptions, description:
         plan["evaluations"] = build_evaluations_entry(sweep.evaluations)
     if retrainings := list_retrainings(previous, trials):
         plan["retrainings"] = retrainings
-    by_files = {get_files_key(trial): trial for trial in trials}.values()
-    private = {version for trial in by_files for version in trial.files.list_private_versions()}
-    if private := private.union((previous or EMPTY_PLAN).get("private_versions", ())):
+    if private := list_private_versions(trials).union((previous or EMPTY_PLAN).get("private_versions", ())):
         plan["private_versions"] = sorted(private)
     review_edits(sweep, options).add_to_plan(plan)
     plan["scheduling"] = describe_scheduling(spec)
