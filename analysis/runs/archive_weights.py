@@ -6,6 +6,7 @@ They are stored without compression, and nothing reads them until a sweep takes 
 
 import hashlib
 import mmap
+import os
 import re
 import zipfile
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -20,6 +21,7 @@ from minrl.core.errors import ConfigError, make_damaged_error
 from minrl.core.masking import MASK
 from minrl.core.notes import print_note_once
 from minrl.core.run_score import WEIGHTS_FOLDERS
+from minrl.core.secret_names import Suspicion, rate_name
 from minrl.core.terminal import escape_unprintable
 from minrl.core.values import join_truncated
 from minrl.records.archive import ArchivedModels
@@ -116,7 +118,8 @@ def _iter_files(record: TrialRecord, root: Path, folders: Collection[str]) -> It
 
 def _mask_file(record: TrialRecord, file: ModelFile) -> ModelFile | None:
     """The file without secrets and without the path of the runs folder. None for a binary file with a secret."""
-    known = [secret.encode(errors="surrogateescape") for secret in sorted(record.read_secrets(), key=len, reverse=True)]
+    secrets = {*record.read_secrets(), *_list_keys_in_environment()}
+    known = [secret.encode(errors="surrogateescape") for secret in sorted(secrets, key=len, reverse=True)]
     if _has_name(file.path, _VOCABULARIES):  # a short password may be one of their words
         return None if _has_secret(file.path, [secret for secret in known if len(secret) >= _MIN_KEY_BYTES]) else file
     if _has_name(file.path, _TENSORS) or file.path.stat().st_size > _MAX_MASKED_BYTES:
@@ -125,12 +128,17 @@ def _mask_file(record: TrialRecord, file: ModelFile) -> ModelFile | None:
     if b"\0" in content:
         return None if any(secret in content for secret in known) else file
     masked = content.replace(bytes(record.path.resolve().parents[1]) + b"/", b"")
-    if _has_name(file.path, _MODEL_SETTINGS):
-        for secret in known:
-            masked = masked.replace(secret, MASK.encode())
-    else:
+    if not _has_name(file.path, _MODEL_SETTINGS):
         masked = mask_file_content(record, masked)
+    for secret in known:
+        masked = masked.replace(secret, MASK.encode())
     return file if masked == content else file._replace(masked=masked)
+
+
+def _list_keys_in_environment() -> list[str]:
+    """A trainer may save these with its arguments, as it does those of the sweep file."""
+    certain = (value for name, value in os.environ.items() if rate_name(name) is Suspicion.certain)
+    return [value for value in certain if len(value) >= _MIN_KEY_BYTES]
 
 
 def _has_secret(path: Path, secrets: Sequence[bytes]) -> bool:

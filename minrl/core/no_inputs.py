@@ -5,10 +5,26 @@ import re
 from collections.abc import Mapping
 
 CACHE_VARIABLES = (
-    *("TRITON_CACHE_DIR", "TRITON_HOME", "TORCHINDUCTOR_CACHE_DIR", "TORCH_EXTENSIONS_DIR", "TORCH_HOME"),
-    *("CUDA_CACHE_PATH", "VLLM_CACHE_ROOT", "FLASHINFER_WORKSPACE_BASE", "NUMBA_CACHE_DIR", "MPLCONFIGDIR"),
-    *("HF_HOME", "HF_HUB_CACHE", "HF_DATASETS_CACHE", "HUGGINGFACE_HUB_CACHE", "TRANSFORMERS_CACHE"),
-    *("PIP_CACHE_DIR", "UV_CACHE_DIR", "WANDB_CACHE_DIR", "TIKTOKEN_CACHE_DIR", "PYTHONPYCACHEPREFIX"),
+    "TRITON_CACHE_DIR",
+    "TRITON_HOME",
+    "TORCHINDUCTOR_CACHE_DIR",
+    "TORCH_EXTENSIONS_DIR",
+    "TORCH_HOME",
+    "CUDA_CACHE_PATH",
+    "VLLM_CACHE_ROOT",
+    "FLASHINFER_WORKSPACE_BASE",
+    "NUMBA_CACHE_DIR",
+    "MPLCONFIGDIR",
+    "HF_HOME",
+    "HF_HUB_CACHE",
+    "HF_DATASETS_CACHE",
+    "HUGGINGFACE_HUB_CACHE",
+    "TRANSFORMERS_CACHE",
+    "PIP_CACHE_DIR",
+    "UV_CACHE_DIR",
+    "WANDB_CACHE_DIR",
+    "TIKTOKEN_CACHE_DIR",
+    "PYTHONPYCACHEPREFIX",
 )
 _MACHINE_VARIABLE = re.compile(
     "|".join(CACHE_VARIABLES)
@@ -21,8 +37,19 @@ _MACHINE_VARIABLE = re.compile(
     r"|(?:MINRL|WANDB|MLFLOW|COMET|SWANLAB)_\w+|TENSORBOARD_DIR|VERL_FILE_LOGGER_ROOT"
 )
 _LIBRARY_CACHES = (
-    *("triton", "torch", "torch_extensions", "nv", "vllm", "deepspeed", "flashinfer", "huggingface"),
-    *("matplotlib", "pip", "uv", "wandb", "minrl"),
+    "triton",
+    "torch",
+    "torch_extensions",
+    "nv",
+    "vllm",
+    "deepspeed",
+    "flashinfer",
+    "huggingface",
+    "matplotlib",
+    "pip",
+    "uv",
+    "wandb",
+    "minrl",
 )
 _DEFAULT_CACHE = re.compile(rf"/\.(?:cache/)?(?:{'|'.join(_LIBRARY_CACHES)})/|/torchinductor_\w+/|/minrl-triton-")
 _SYSTEM_PATH = re.compile(r"/(?:dev|proc|sys|etc|run|bin|sbin|lib\w*|usr(?!/src/)|var/(?:cache|lib|log|run)|snap|nix)/")

@@ -32,8 +32,20 @@ SWEEP_FOLDER = "sweep-folder"  # in `Origin.variables`: the folder of the sweep 
 _ENTRY_DIGITS = 8
 # These are stored only if they are set, so that a record keeps its digest.
 _LATER_FIELDS = (
-    *("lacks_git", "written", "folders", "packages", "listed", "unopened"),
-    *("format", "variables", "told", "outputs", "untracked", "unread", "private", "salt"),
+    "lacks_git",
+    "written",
+    "folders",
+    "packages",
+    "listed",
+    "unopened",
+    "format",
+    "variables",
+    "told",
+    "outputs",
+    "untracked",
+    "unread",
+    "private",
+    "salt",
 )
 
 log = logging.getLogger(__name__)

@@ -235,8 +235,9 @@ def describe_edits(review: EditReview, matches: Sequence[MatchedTrial]) -> Itera
 
 
 def _may_be_unread(name: str, origin: Origin) -> bool:
+    """Whether it is a file that no script names, except through its folder."""
     is_file = name not in (RECORD_FORMAT, *origin.setup, *origin.variables)
-    return origin.has_told_inputs and is_file and name not in origin.told
+    return origin.has_told_inputs and is_file and origin.told.get(name, "/").endswith("/")
 
 
 def _suggest_accepting(names: Sequence[str]) -> str:

@@ -137,7 +137,7 @@ class ProjectListing:
         for folder, subfolders, names in os.walk(top, followlinks=True):
             real = os.path.realpath(folder)
             is_environment = "pyvenv.cfg" in names or "conda-meta" in subfolders
-            has_runs = "submissions" in subfolders and any(Path(folder).glob("submissions/[0-9]*-*.json"))
+            has_runs = "submissions" in subfolders and is_sweep_folder(folder)
             is_foreign = folder != str(self.root) and (is_environment or has_runs)
             if real in seen or is_foreign or (folder != top and real_top.is_relative_to(real)):
                 subfolders.clear()
@@ -222,6 +222,10 @@ def _select_readable(stamps: Stamps, max_files: int) -> set[str]:
         if len(code) + len(chosen) <= max_files and sum(stamps[path][1] for path in chosen) <= MAX_GROUP_BYTES:
             return code.union(chosen)
     return set()
+
+
+def is_sweep_folder(folder: str | Path) -> bool:
+    return any(Path(folder).glob("submissions/[0-9]*-*.json"))
 
 
 def stamp_files(paths: Iterable[str]) -> Stamps:

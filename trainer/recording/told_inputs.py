@@ -18,7 +18,14 @@ from minrl.core.no_inputs import is_output_folder, is_tool_folder, list_machine_
 from minrl.records.origin import BY_COMMAND
 from minrl.trainer.recording.mentions import UNKNOWN, Mentions, expand_variables, find_mentions
 from minrl.trainer.recording.packages import Environments, find_environment, split_installed_path
-from minrl.trainer.recording.project_listing import MAX_LISTED_FILES, ListedFile, ProjectListing, Stamps, stamp_files
+from minrl.trainer.recording.project_listing import (
+    MAX_LISTED_FILES,
+    ListedFile,
+    ProjectListing,
+    Stamps,
+    is_sweep_folder,
+    stamp_files,
+)
 from minrl.trainer.recording.variables import DOTENV, DOTENV_FILES, Variables, read_mentions
 
 MAX_SCRIPTS = 2000  # that are searched for names
@@ -111,8 +118,8 @@ class ToldInputs:
             self._add_module(module, source, folder)
 
     def _add_word(self, word: str, source: str, bases: Sequence[str]) -> None:
-        if UNKNOWN in word.partition("/")[0] and word.startswith((UNKNOWN, "/")):
-            word = word.partition("/")[2]  # its folder is unknown
+        if word.startswith(UNKNOWN):
+            word = word.partition("/")[2].replace("*", UNKNOWN)  # its folder is unknown
         elif word.startswith(("/../", "/./")):  # as after $(dirname "$0")
             word = word[1:]
         if not re.search(r"[^\W_]", word) or word.startswith(UNKNOWN):
@@ -129,7 +136,10 @@ class ToldInputs:
         if not paths and _HUB_NAME.fullmatch(word) and (commit := find_cached_model_commit(word)):
             self.models[word] = commit
         for path in filter(self._may_be_input, paths):
-            (self._add_folder if os.path.isdir(path) else self._add_file)(path, source)
+            if os.path.isdir(path):
+                self._add_folder(path, source)
+            else:
+                self._add_file(path, source)
 
     def _may_be_input(self, path: str) -> bool:
         """It also notes the Python environment to which the path belongs."""
@@ -186,6 +196,7 @@ class ToldInputs:
     def _list_matches(self, pattern: str) -> Stamps:
         paths = sorted(islice(glob.iglob(pattern, recursive="**" in pattern), MAX_LISTED_FILES))
         inputs = {folder for folder in set(map(os.path.dirname, paths)) if self._may_be_input(folder + "/any")}
+        inputs = {folder for folder in inputs if not any(map(is_sweep_folder, Path(folder, "any").parents))}
         paths = [path for path in paths if os.path.dirname(path) in inputs]
         paths = [path for path in paths if not self._listing.is_unread(self._listing.name_path(path))]
         stamps = dict(stamp_files(paths))

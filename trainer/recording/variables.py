@@ -90,10 +90,13 @@ def _counts(name: str) -> bool:
 def read_mentions(path: str) -> Mentions | None:
     """Those of a script or a config file, or of its submitted copy. None for data."""
     name = os.path.basename(path).lower()
-    is_code = name.endswith(CODE_SUFFIXES)
     if (content := find_copied_source(path)) is None:
-        may_be_settings = name.endswith((".json", ".env")) or name.startswith(".") or "." not in name
-        limit = MAX_CODE_BYTES if is_code else _MAX_SETTINGS_BYTES if may_be_settings else -1
+        if name.endswith(CODE_SUFFIXES):
+            limit = MAX_CODE_BYTES
+        elif name.endswith((".json", ".env")) or name.startswith(".") or "." not in name:
+            limit = _MAX_SETTINGS_BYTES
+        else:
+            return None
         if (stamp := read_file_stamp(path)) is None or stamp[1] > limit or not os.access(path, os.R_OK):
             return None
         content = Path(path).read_bytes()

@@ -195,9 +195,11 @@ def test_a_custom_trainer_shares_its_output_without_secrets(study, monkeypatch):
         ("last.ckpt", 2**25, True),
     ],
 )
-def test_a_file_of_any_size_is_left_out_if_it_has_a_secret(tmp_path, name, padding, is_packed):
+@pytest.mark.parametrize("is_setting", [False, True])
+def test_a_file_of_any_size_is_left_out_if_it_has_a_secret(tmp_path, monkeypatch, name, padding, is_packed, is_setting):
     secret = "invented-4f9c2e71b8d05a36"
-    config = TrialConfig(program=ProgramConfig(command="train {api_key}", values={"api_key": secret}))
+    config = TrialConfig(program=ProgramConfig(command="train {api_key}", values={"api_key": secret * is_setting}))
+    monkeypatch.setenv("JUDGE_API_KEY", "" if is_setting else secret)
     record = TrialRecord(tmp_path / "runs/week/trial")
     record.create(config, TrialIdentity("week", "a", 0, "id"), {})
     (record.path / "output").mkdir()

@@ -58,14 +58,15 @@ def test_code_returns_to_the_package_that_the_sweep_names(files, folder):
 
 
 @pytest.mark.parametrize(("path", "is_safe"), [("lab/idea.py", True), ("../idea.py", False), ("/idea.py", False)])
-def test_code_cannot_leave_the_project(path, is_safe, tmp_path):
-    name = f"s/trials/t/code/{path}"
+@pytest.mark.parametrize("folder", ["code", "graders", "evaluations/hard/graders"])
+def test_code_cannot_leave_the_project(path, is_safe, folder, tmp_path):
+    name = f"s/trials/t/{folder}/{path}"
     manifest = {"format": 1, "sweeps": [], "members": {name: hashlib.sha256(b"x").hexdigest()}}
     with zipfile.ZipFile(tmp_path / "a.zip", "w") as archive:
         archive.writestr("manifest.json", json.dumps(manifest))
         archive.writestr(name, b"x")
     if is_safe:
-        assert read_trial_code(tmp_path / "a.zip", "s") == {"t": {path: b"x"}}
+        assert read_trial_code(tmp_path / "a.zip", "s") == {("t", folder != "code"): {path: b"x"}}
     else:
         with pytest.raises(ConfigError, match="does not unpack"):
             read_trial_code(tmp_path / "a.zip", "s")

@@ -225,6 +225,12 @@ def test_an_old_checkpoint_counts_if_a_trial_has_written_none(commands, resumes)
     assert commands.list_caches() == ["outputs/a.pt"] * resumes
 
 
+@pytest.mark.parametrize("text", ["glob(f'{output_dir}/**/state.json')", "glob('**/state.json', recursive=True)"])
+def test_a_pattern_does_not_name_the_files_of_other_trials(commands, text):
+    commands.write({"train.py": text, "runs/week/submissions/0001-a.json": "", "runs/week/a/output/state.json": ""})
+    assert set(commands.record("python train.py").files) == {"train.py"}
+
+
 def test_a_path_in_the_settings_of_dotenv_counts(commands):
     for text in ("1", "2"):
         commands.write({".env": "DATA=../shared/a.txt", "../shared/a.txt": text})
