@@ -137,7 +137,7 @@ def play(folder, monkeypatch, has_custom_trainer, seed, edits=None, **start):
 
 
 @both_trainers
-@pytest.mark.parametrize("seed", range(int(os.environ.get("MINRL_TEST_SEQUENCES", "2"))))
+@pytest.mark.parametrize("seed", range(int(os.environ.get("MINRL_TEST_SEQUENCES", "3"))))
 def test_the_result_depends_on_the_file_and_not_on_its_history(tmp_path, monkeypatch, has_custom_trainer, seed):
     project = play(tmp_path, monkeypatch, has_custom_trainer, seed)
     if not has_custom_trainer:
@@ -183,7 +183,6 @@ def test_an_old_cache_gives_no_verdict_until_it_is_deleted(tmp_path, monkeypatch
 
 @both_trainers
 @pytest.mark.parametrize("seed", range(int(os.environ.get("MINRL_TEST_SEQUENCES", "1"))))
-@pytest.mark.release
 def test_the_race_of_a_search_depends_on_the_file_alone(tmp_path, monkeypatch, has_custom_trainer, seed):
     edits = [*User.EDITS, "search", "search", "seeds", "seeds", "undo", "undo"]
     play(tmp_path, monkeypatch, has_custom_trainer, seed, edits, search=(2, 4), seeds=(0, 1, 2))

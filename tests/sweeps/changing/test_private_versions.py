@@ -39,12 +39,7 @@ def project(request, tmp_path, monkeypatch):
     return Project(tmp_path, monkeypatch, has_custom_trainer=request.param)
 
 
-@pytest.mark.parametrize(
-    ("project", "privacy"),
-    [(False, "ignored"), (True, "mode"), (True, None)],
-    indirect=["project"],
-    ids=["minrl", "custom", "public"],
-)
+@pytest.mark.parametrize("privacy", ["mode", "ignored", None])
 def test_versions_of_a_private_file_leave_only_with_a_key(project, privacy):
     if privacy == "mode":
         (project.folder / DATA).chmod(0o600)
