@@ -184,8 +184,12 @@ class OriginRecorder:
         return found.with_private(versions | self._variables.private)
 
     def _describe_outputs(self) -> Origin:
-        """Temporary files are left out."""
-        outputs = {path: is_new for path, is_new in list_outputs().items() if os.path.isfile(path)}
+        """Those that the record lacks. Temporary files are left out."""
+        outputs = {
+            path: is_new
+            for path, is_new in list_outputs().items()
+            if self._name_file(path) not in self.origin.outputs and os.path.isfile(path)
+        }
         sweep_dir = os.path.join(os.path.abspath(self._record.path.parent), "")
         kinds = {path: Output.created if is_new else Output.changed for path, is_new in outputs.items()}
         return Origin(outputs={self._name_file(path): kinds[path] for path in kinds if not path.startswith(sweep_dir)})
