@@ -162,7 +162,8 @@ class ProjectEdits:
         earlier = [*self._earlier_edits, *dict.fromkeys(edit for entry in kept for edit in entry.inherited)]
         known = [*earlier, *(edit for edit in without_effect if not self._is_accepted_now(edit.name))]
         retired = self._describe_retired_outputs(trials, kept, known, scope)
-        written = collect_written_versions([entry.origin for entry in kept], list_left_versions(retired))
+        origins = [entry.origin for entry in kept]
+        written = collect_written_versions(origins, list_left_versions(retired))
         among_finished = find_origin_differences([entry.record for entry in kept if entry.is_finished], known, written)
         differing = self._find_differing(kept, present, known, written, among_finished)
         names = {name for names in differing.values() for name in names if self._is_accepted_now(name)}
@@ -173,7 +174,7 @@ class ProjectEdits:
         finder = CacheFinder([entry.record for entry in kept], retired, edits)
         had = {cache for entry in kept for cache in finder.list_caches(entry.record, entry.is_finished).items()}
         caches = had | (self._list_next_caches(trials, kept, finder) if scope.trains else set())
-        stale = select_stale_caches(self._stale_caches, *[[entry.origin for entry in kept]] * 2)
+        stale = select_stale_caches(self._stale_caches, readers=origins, study=origins)
         self._check_accepted_names(trials, kept, {*dict(caches), *(entry["source"] for entry in stale)})
         accepted_caches = sorted(cache for cache in caches if self._is_accepted_now(cache[0]))
         edits += [AcceptedEdit(name, (ABSENT, version)) for name, version in accepted_caches]

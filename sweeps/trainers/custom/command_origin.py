@@ -23,12 +23,12 @@ class CommandOrigin:
     """Run the command within its block. step: the number of steps that are done.
 
     Attributes:
-        result_files: After `evaluate`, what only that is told. It belongs to its result, and not to the origin.
+        result_files: After `evaluate`, the files and variables that only it names. They belong to its result.
         grader_code: The scripts and config files of the project that `evaluate` names.
     """
 
     def __init__(self, config: TrialConfig, record: TrialRecord, step: int, evaluates: bool = False) -> None:
-        self._record, self._step, self._evaluates = record, step, evaluates
+        self._record, self._evaluates = record, evaluates
         inputs = CommandInputs(config, record.identity().variant)
         self._commands = inputs.describe_commands()
         self._folder = inputs.folder
@@ -86,8 +86,9 @@ class CommandOrigin:
 
 def _keep_outputs(stored: Origin, started: Origin) -> Origin:
     """The record of a trial that starts again. The files that it has created before are still there."""
-    inputs = (_without(origin.histories, {*stored.outputs, GPU_TYPE}) for origin in (stored, started))
-    kind = Output.created if next(inputs) == next(inputs) else Output.left_over
+    skipped = {*stored.outputs, GPU_TYPE}
+    has_same_inputs = _without(stored.histories, skipped) == _without(started.histories, skipped)
+    kind = Output.created if has_same_inputs else Output.left_over
     created = {name: kind if earlier is Output.created else earlier for name, earlier in stored.outputs.items()}
     outputs = {name: created[name] for name in stored.written.keys() & created.keys()}
     return replace(started, written=stored.written, outputs=outputs).with_private(stored.private)
