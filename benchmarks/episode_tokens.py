@@ -23,7 +23,7 @@ from minrl.config.compose import compose
 from minrl.config.device import pick_device
 from minrl.core.rollout import Episode, Problem, Rollout
 from minrl.trainer.custom_code.open_episodes import close_episodes
-from minrl.trainer.sampling import TrainingSampler
+from minrl.trainer.sampling import RolloutSource
 from minrl.trainer.sampling.build import build_sampler
 from minrl.trainer.sampling.decoding.network import NativeDecoder
 from minrl.trainer.sampling.episodes import EpisodeSampler
@@ -114,7 +114,7 @@ def count_tokens(sampler: str, generator: Any) -> Iterator[TokenCounts]:
             counts.padding += finished
             finished = 0 if is_done.all() else int(is_done.sum())
     else:
-        scheduler = generator._engine._llm.llm_engine.engine_core.engine_core.scheduler
+        scheduler = generator.backend._engine._llm.llm_engine.engine_core.engine_core.scheduler
         update = scheduler.update_from_output
 
         def count_step(scheduled: Any, output: Any) -> Any:
@@ -126,7 +126,7 @@ def count_tokens(sampler: str, generator: Any) -> Iterator[TokenCounts]:
             yield counts
 
 
-def sample_episodes(generator: TrainingSampler, rules: EpisodeRules, problems: Sequence[Problem]) -> list[Rollout]:
+def sample_episodes(generator: RolloutSource, rules: EpisodeRules, problems: Sequence[Problem]) -> list[Rollout]:
     rollouts = [rollout for [rollout] in EpisodeSampler(generator, rules).sample(problems, 1, 0)]
     close_episodes([rollout.as_episode() for rollout in rollouts])
     return rollouts
@@ -176,7 +176,7 @@ def measure_prefix_cache(folder: Path) -> None:
     with closing(build_sampler(config, folder, None, pick_device(config), 64)) as generator:
         for words, reply_words in TURN_SIZES:
             model = write_scripted_model(folder / str(words), [words], call_share=0, width=128, layers=1)
-            generator.load_weights(model.state_dict().items())
+            generator.backend.load_weights(model.state_dict().items())
             rules = EpisodeRules(config, EndlessDialogue(reply_words), folder)
             with count_tokens("vllm", generator) as counts:
                 rollouts = sample_episodes(generator, rules, problems)

@@ -37,7 +37,6 @@ def compare_batches(config: TrialConfig, base: Path, batches: int) -> Iterator[F
     components = build_components(config, base, LocalLauncher())
     try:
         assert isinstance(components.sampler, EpisodeSampler)
-        components.sampler.load_weights(components.engine.weights())
         problems = [problem for number in range(batches) for problem in components.order.batch(number + 1)[:2]]
         groups = components.sampler.sample(problems, 2, config.seed)
         with tempfile.TemporaryDirectory() as policy:

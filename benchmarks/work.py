@@ -266,10 +266,6 @@ class _WithoutModels:
     def token_weights(self) -> Mapping[int, object]:
         return {}
 
-    def weights(self) -> None: ...
-
-    def load_weights(self, weights: object) -> None: ...
-
 
 class _RandomSampler(_WithoutModels):
     """Samples random tokens. Lengths are those that the forecast expects, divided by `LENGTH_DIVISOR`."""

@@ -207,9 +207,9 @@ def discard_tensors(model: nn.Module) -> list[str]:
 
 def break_adapters(fault: str, patch: pytest.MonkeyPatch | None = None) -> None:
     """After each copy and its checks, vLLM's adapters become "zeroed", or "stale": those of the copy before."""
-    from minrl.trainer.sampling.vllm_sampler import VllmSampler
+    from minrl.trainer.sampling.vllm_backend import VllmBackend
 
-    load_weights = VllmSampler.load_weights
+    load_weights = VllmBackend.load_weights
     previous: dict[tuple[nn.Module, str], Tensor] = {}
 
     @torch.inference_mode()
@@ -220,11 +220,11 @@ def break_adapters(fault: str, patch: pytest.MonkeyPatch | None = None) -> None:
                 getattr(layer, name).copy_(previous.get((layer, name), given) if fault == "stale" else 0 * given)
                 previous[layer, name] = given
 
-    def load_and_overwrite(sampler: VllmSampler, weights: Any) -> None:
+    def load_and_overwrite(sampler: VllmBackend, weights: Any) -> None:
         load_weights(sampler, weights)
         sampler._engine._llm.apply_model(overwrite)
 
-    (patch or pytest.MonkeyPatch()).setattr(VllmSampler, "load_weights", load_and_overwrite)
+    (patch or pytest.MonkeyPatch()).setattr(VllmBackend, "load_weights", load_and_overwrite)
 
 
 def _list_unsaved_tensors(module: nn.Module) -> Iterator[tuple[str, Tensor]]:

@@ -73,10 +73,13 @@ TESTS = {  # module: files of its tests, the nearest first
     ],
     "trainer/algorithm/preference_pairs.py": [f"{ALGORITHM}preference_pairs.py"],
     "trainer/algorithm/zero_variance.py": [f"{ALGORITHM}zero_variance.py"],
-    "trainer/engines/forward_backward.py": [
-        *(f"{ENGINES}{name}.py" for name in ("forward_backward", "tis", "custom_loss", "lora", "torch_engine")),
-        f"{ALGORITHM}preference_pairs.py",
-    ],
+    **{
+        f"trainer/engines/{module}.py": [
+            *(f"{ENGINES}{name}.py" for name in ("forward_backward", "tis", "custom_loss", "lora", "torch_engine")),
+            f"{ALGORITHM}preference_pairs.py",
+        ]
+        for module in ("forward_backward", "passes", "policy_loss", "update")
+    },
     "sweeps/ray_tune/scheduling.py": [f"{RAY_TUNE}scheduling.py"],
     "sweeps/ray_tune/tuner.py": [f"{RAY_TUNE}tune_requests.py"],
     "sweeps/planning/ledger.py": ["tests/sweeps/planning/test_ledger.py"],

@@ -92,11 +92,6 @@ trainer/algorithm/zero_variance.py:
   In a group of equal rewards all are kept or none, and any reward stands for all:
   - 'weigh_uniform: all(credit.kept) -> any(credit.kept)'
   - 'weigh_uniform: credit.rewards[0] -> credit.rewards[1]'
-trainer/engines/forward_backward.py:
-  A gradient that is multiplied by 0 costs memory and changes nothing:
-  - 'MicroBatchRunner._micro_batch_loss: algorithm.entropy_coeff > 0 -> algorithm.entropy_coeff >= 0'
-  On the CPU, where tests run, tensors are there already:
-  - 'Passes._loss: torch.tensor(weights, device=self._device) -> torch.tensor(weights)'
-  - 'MicroBatchRunner._stack_advantages: torch.tensor([sample.advantage for sample in samples], device=self._device) -> torch.tensor([sample.advantage for sample in samples])'
+trainer/engines/policy_loss.py:
   There are importance weights where tis_clip is set, and only there:
-  - 'Passes._loss: importance is not None and algorithm.tis_clip is not Non -> importance is not None or algorithm.tis_clip is not Non'
+  - 'compute_policy_loss: importance is not None and algorithm.tis_clip is not Non -> importance is not None or algorithm.tis_clip is not Non'

@@ -91,12 +91,11 @@ def begin_step(
 
 
 def end_step(tracker: StepTracker, progress: TrialProgress) -> dict[str, float]:
-    """Gives the sampler the new weights, and returns the step's metrics."""
+    """Returns the step's metrics, and counts it in `progress`."""
     collector = tracker.collector
     timer = collector.timer
     if tracker.checker:
         tracker.checker.end()
-    collector.sync_sampler_weights()
     with timer("update"):
         metrics = tracker.compute_metrics()
     progress.step = collector.number

@@ -24,16 +24,17 @@ class Side(NamedTuple):
 
 SIDES = {
     "minrl": Side("minrl", ("run_minrl",)),
+    "minrl_fused": Side("minrl, fused", ("run_minrl", "engine.fused=true")),
     "trl_default": Side("TRL, defaults", ("run_trl", "default")),
     "trl_fastest": Side("TRL, fastest", ("run_trl", "fastest")),
     "vllm": Side("vLLM alone", ("run_vllm",)),
 }
 PHASE_TITLES = {
     "step": "a step",
-    "sample": "of it: sampling",
+    "sample": "of it: sampling, with new weights for vLLM",
     "verify": "of it: grading",
     "score": "of it: scoring",
-    "update": "of it: updates and new weights for vLLM",
+    "update": "of it: updates",
     "method": "of it: the rest",
 }
 METHOD = (

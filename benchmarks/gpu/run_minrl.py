@@ -1,4 +1,4 @@
-"""Runs `minrl train` as a user does, with MLflow, and reads its times from the trial's folder."""
+"""Runs `minrl train` as a user does, with MLflow, and reads its times from its folder. The variant is a setting."""
 
 import subprocess
 import sys
@@ -19,7 +19,8 @@ PHASES = ("step", "sample", "verify", "score", "update", "method")
 def main() -> None:
     args = parse_side_arguments(__doc__)
     with tempfile.TemporaryDirectory() as runs:
-        command = [sys.executable, "-m", "minrl", "train", *args.case.list_settings(args.folder), "--runs-dir", runs]
+        settings = [*args.case.list_settings(args.folder), *filter(None, [args.variant])]
+        command = [sys.executable, "-m", "minrl", "train", *settings, "--runs-dir", runs]
         started_at = time.time()
         subprocess.run(command, check=True, cwd=args.folder)
         ended_at = time.time()

@@ -161,5 +161,4 @@ def open_step(*settings: Settings, runs_dir: PathLike | None = None) -> OpenStep
     with open_base_training_display(open_console()) as on_step:
         base = ensure_base_model(config, folder / ".bases", on_step)
     components = build_components(config, base, LocalLauncher())
-    components.sampler.load_weights(components.engine.weights())
     return OpenStep(components)

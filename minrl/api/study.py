@@ -138,7 +138,7 @@ class Study(StudyRuns):
             - reward, advantage, kept: the advantage is NaN if the algorithm rejects the response.
             - token_ids, logprobs, entropies: in evaluations, arrays [T] for T tokens. The last two are in nats.
             - tokens, advantage_min, advantage_max: in training, T and the extremes of the tokens' advantages.
-            - token_weights, pieces: in training, each token's weight in the update, and its text.
+            - token_weights, token_ratios, pieces: in training, each token's weight, importance ratio and text.
             - weights, greedy, benchmark, tokens: on a benchmark, instead of the four lines above. ``weights`` is
               averaged, last or base.
 

@@ -170,7 +170,7 @@ class GeneratorBackend(StrEnum):
     transformers = "transformers"
     """`generate` of transformers"""
     native = "native"
-    """built in, for Llama and Qwen2 models; other models use transformers"""
+    """built in, for Llama, Qwen2 and Qwen3 models; other models use transformers"""
     vllm = "vllm"
     """vLLM, which needs a GPU"""
 

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field, replace
 
 from minrl.config.choices import GeneratorBackend
-from minrl.config.schema import TrialConfig
+from minrl.config.schema import RolloutConfig, TrialConfig, every_rank_samples
 
 MIN_PROBLEMS_PER_CALL = 128  # in one call of a large evaluation, at least
 RESPONSES_PER_RANK = 8192  # in one call; their tokens take about 0.3 GB of the host's memory
@@ -15,7 +15,7 @@ class SamplingOptions:
 
     Temperature 0 takes the most likely token. Without `stops`, every response reaches its length limit, for rehearsals.
     `logprobs_of` are the ids of the problems whose responses need log-probabilities; None for all. It changes no token.
-    `max_tokens` lets responses be longer than the sampler's own limit.
+    `max_tokens` replaces the sampler's own limit on the length of responses.
     """
 
     temperature: float = 1.0
@@ -54,11 +54,16 @@ def with_greedy_evaluation(config: TrialConfig) -> TrialConfig:
     return replace(config, evaluation=replace(config.evaluation, temperature=0.0, top_p=1.0, final_k=1))
 
 
+def with_cpu_sampler(rollout: RolloutConfig) -> RolloutConfig:
+    """Puts the built-in sampler in the place of one that needs a GPU."""
+    return replace(rollout, backend=GeneratorBackend.native, sleep=False) if rollout.traits.needs_gpu else rollout
+
+
 def problems_per_sampler_call(config: TrialConfig, k: int) -> int:
     """How many problems a large evaluation samples at once, with k responses to each.
 
     Each call waits for its longest response. So vLLM gets enough responses to keep every rank busy.
     """
-    if config.rollout.backend is not GeneratorBackend.vllm:
+    if not every_rank_samples(config):
         return MIN_PROBLEMS_PER_CALL
     return max(MIN_PROBLEMS_PER_CALL, RESPONSES_PER_RANK * config.engine.ranks // k)

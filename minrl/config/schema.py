@@ -33,6 +33,7 @@ from minrl.config.choices import (
 )
 from minrl.config.evaluation import EvaluationConfig
 from minrl.config.model import BaseRecipe, ModelConfig, SftRecipe, parse_variant_at_step
+from minrl.config.sampler_traits import SAMPLER_TRAITS, SamplerTraits
 
 
 @dataclass
@@ -284,6 +285,10 @@ class RolloutConfig:
     """Dynamic sampling asks for enough extra problems at once, by the share of groups that pass the filter.
     Otherwise each round asks for only as many as are missing."""
 
+    @property
+    def traits(self) -> SamplerTraits:
+        return SAMPLER_TRAITS[self.backend]
+
 
 @dataclass
 class EngineConfig:
@@ -319,7 +324,8 @@ class EngineConfig:
     stored_layers: int = field(default=0, metadata=OPERATIONAL)
     """With `gradient_checkpointing`: how many layers store their activations, and are not recomputed."""
     fused: bool = False
-    """Compile the norms and activations into single kernels with `torch.compile`. It changes only the rounding."""
+    """Compile the head, and the norms and activations of layers like Llama's, into single kernels with
+    `torch.compile`. It changes only the rounding."""
 
 
 FITTED_KEYS = (
@@ -453,12 +459,7 @@ def uses_vllm_sleep(config: TrialConfig) -> bool:
 
 
 def every_rank_samples(config: TrialConfig) -> bool:
-    """Whether all ranks sample. This is so with vLLM, where each response has its own seed.
-
-    With transformers, a response depends on the others in its batch, and samples must not depend on the number of
-    ranks.
-    """
-    return config.rollout.backend is GeneratorBackend.vllm
+    return config.rollout.traits.samples_on_all_ranks
 
 
 def is_pretrained(model: ModelConfig) -> bool:

@@ -67,11 +67,6 @@ def _overflow_errors(section: Any, prefix: str = "") -> Iterator[str]:
 
 def _rollout_errors(config: TrialConfig) -> Iterator[str]:
     """Settings for vLLM without vLLM, and invalid shares of memory."""
-    if config.rollout.backend is GeneratorBackend.transformers and config.algorithm.tis_clip is not None:
-        yield (
-            "algorithm.tis_clip needs a sampler that returns log-probabilities: set rollout=vllm or native, or "
-            "tis_clip=null (transformers samples from the very weights that are trained)"
-        )
     if config.rollout.backend is not GeneratorBackend.vllm and config.rollout.sleep:
         yield "rollout.sleep is for vLLM, whose weights are a copy: set rollout=vllm, or rollout.sleep=false"
     max_k = max(config.evaluation.k, config.evaluation.final_k or 1)

@@ -247,11 +247,11 @@ LATE_SHARE = 0.25  # "late" means the last quarter of the steps, as in all state
 
 TIMING = "timing_s"
 PHASES = {  # timing_s/<phase>
-    "sample": "Sampling responses.",
+    "sample": "Sampling responses, and copying new weights to the sampler.",
     "tools": "Tool calls, replies and `start_episode`, for tasks that have them.",
     "verify": "Checking answers, without the time in which a GPU scores responses meanwhile.",
     "score": "Log-probabilities of the policy and the base model before any update.",
-    "update": "Optimizer updates, copying the weights to the sampler, and waiting for their average.",
+    "update": "Optimizer updates, and waiting for the average of the weights.",
     "method": "The rest of the step, such as advantages and a custom step function's own code.",
     "evaluate": "Held-out evaluation.",
     "final": "Final evaluation, of the last and the averaged weights together.",

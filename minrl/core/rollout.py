@@ -324,10 +324,9 @@ class Rollout(PickledByPosition):
       and if it is "turns", that on turns. response_ids are only the tokens that the policy has sampled, in all its
       turns.
     - response: the text of the last turn, without the EOS token
-    - logprobs: log-probability of each response token under the policy, from samplers that return it (vLLM and
-      `native`)
+    - logprobs: log-probability of each response token under the policy, unless the sampler was asked for none
     - entropies: entropy in nats of the distribution that each token was sampled from. Only from samplers that compute
-      exactly what the engine would, with the same float32 weights. The engine then uses these values (`Scores.told`).
+      exactly what the engine would, with the same float32 weights. The engine then uses these values.
     - inserted: a response prefix and the replies between turns, in order
     - episode: None for a single turn without a response prefix
     """
@@ -449,15 +448,15 @@ class Scores(PickledByPosition):
 
     All fields have one tensor of shape [T] per response, on the CPU. `logprobs` and `entropies` are under the policy at
     the time of scoring. Scored before the first update of a step, they are the old log-probabilities. `values` are a
-    critic's predictions of the return. For the responses in `told`, log-probabilities and entropies come from the
-    sampler. A score that nothing needs may be an empty tensor (`trainer.step.partial_scoring`).
+    critic's predictions of the return. The responses in `from_sampler` have the sampler's log-probabilities and
+    entropies. A score that nothing needs may be an empty tensor (`trainer.step.partial_scoring`).
     """
 
     logprobs: Sequence[Tensor]
     entropies: Sequence[Tensor]
     ref_logprobs: Sequence[Tensor]
     values: Sequence[Tensor] | None = None
-    told: frozenset[int] = frozenset()
+    from_sampler: frozenset[int] = frozenset()
 
     def of_rows(self, rows: Sequence[int]) -> Scores:
         """The scores of these responses, in this order."""

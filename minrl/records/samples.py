@@ -66,6 +66,8 @@ class GroupRow:
     - `tokens`: the number of its sampled tokens
     - `token_weights`: each token's weight in the step's updates (`trainer.engines.token_weights`). Files of earlier
       versions lack these and `pieces`.
+    - `token_ratios`: each token's probability just before its last update, divided by that when it was sampled. Empty
+      if the response needed no pass, or the loss no old log-probabilities. Files of earlier versions lack these.
     """
 
     step: int
@@ -84,6 +86,7 @@ class GroupRow:
     finish_reason: str
     score: float | None = None
     token_weights: tuple[float, ...] = ()
+    token_ratios: tuple[float, ...] = ()
     pieces: tuple[str, ...] = ()
     parts: Mapping[str, float] = field(default_factory=dict)
     earlier_messages: str | None = None
@@ -154,6 +157,7 @@ GROUP_SCHEMA = pa.schema(
         ("advantage_max", pa.float32()),
         ("tokens", pa.int32()),
         ("token_weights", pa.list_(pa.float32())),
+        ("token_ratios", pa.list_(pa.float32())),
         SCHEMA.field("pieces"),
     ]
 )

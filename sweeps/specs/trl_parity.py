@@ -36,8 +36,8 @@ from minrl.trainer.models.prompts import render_prompts
 from minrl.trainer.recording.content_hashes import weights_hash
 from minrl.trainer.rewards.accuracy import compute_accuracy_metrics
 from minrl.trainer.rewards.grading import grade_rollouts
+from minrl.trainer.sampling.build import build_model_sampler
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
-from minrl.trainer.sampling.native_sampler import NativeSampler
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 
 
@@ -133,7 +133,7 @@ class Trial(TrainerCallback):  # type: ignore[misc]  # transformers ships no typ
 
     def _evaluate(self, problems: Sequence[Problem], k: int, seed: int) -> dict[str, float]:
         dtype = get_compute_dtype(self._config.engine, self._model.device)
-        generator = NativeSampler(self._model, self._tokenizer, self._config.rollout, dtype)
+        generator = build_model_sampler(self._model, self._tokenizer, self._config.rollout, dtype)
         sampled = make_evaluation_sampler(generator, self._config).sample(problems, k, seed)
         return compute_accuracy_metrics(grade_rollouts(self._task, sampled, self._config.task), k)
 

@@ -21,8 +21,7 @@ from minrl.config.choices import Architecture
 from minrl.config.compose import compose
 from minrl.core.rollout import Verdict
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.sampling.native_sampler import NativeSampler
-from minrl.trainer.sampling.transformers_sampler import TransformersSampler
+from tests.hot_path import build_native, build_transformers
 
 LENGTH = 20
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=64, num_layers=2, num_heads=2, max_positions=128)
@@ -50,8 +49,8 @@ def test_a_never_ending_model_draws_full_responses_by_every_sampler(
     config = compose([f"rollout.max_response_length={LENGTH}"]).rollout
     problems = Coin().train()[:16]
     for sampler in (
-        NativeSampler(model, tokenizer, config, torch.float32),
-        TransformersSampler(model, tokenizer, config),
+        build_native(model, tokenizer, config, torch.float32),
+        build_transformers(model, tokenizer, config),
     ):
         drawn = [rollout for group in sampler.sample(problems, 4, 0) for rollout in group]
         assert {len(rollout.response_ids) for rollout in drawn} == {LENGTH}
@@ -62,7 +61,7 @@ def test_a_never_ending_model_draws_full_responses_by_every_sampler(
 def test_an_ordinary_model_of_that_size_does_end() -> None:
     tokenizer = build_character_tokenizer()
     config = compose([f"rollout.max_response_length={LENGTH}"]).rollout
-    sampler = NativeSampler(build_model(SHAPE, tokenizer, 0), tokenizer, config, torch.float32)
+    sampler = build_native(build_model(SHAPE, tokenizer, 0), tokenizer, config, torch.float32)
     drawn = [rollout for group in sampler.sample(Coin().train()[:16], 4, 0) for rollout in group]
     assert min(len(rollout.response_ids) for rollout in drawn) < LENGTH
 

@@ -88,7 +88,7 @@ class Threshold(NamedTuple):
 # These limit responses, problems and tokens. Tests have a few dozen of them, whatever the model's size.
 MINRL_THRESHOLDS = (
     # A chunk of 1,024 tokens has 5 slices on a GPU (2**25 logits). Here a slice has 5 tokens of the toy vocabulary.
-    Threshold("minrl.trainer.models.logprobs", "LOGITS_PER_SLICE_CPU", 2**19, 2**9),
+    Threshold("minrl.trainer.models.head", "LOGITS_PER_SLICE_CPU", 2**19, 2**9),
     # Without flash-attn, a pass of 8,192 tokens is too large for one attention mask.
     Threshold("minrl.trainer.models.tree_attention", "MAX_MASKED_NODES", 1024, 8),
     # With LoRA, each merged matrix is large enough to go through a file.

@@ -19,10 +19,9 @@ from minrl.trainer.models.adapter_weights import LoraAdapter, linear_with_adapte
 from minrl.trainer.models.build import build_model, load_policy, load_policy_and_reference, load_tokenizer
 from minrl.trainer.models.collate import collate_rollouts
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
-from minrl.trainer.models.logprobs import logprobs_and_entropies
-from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.run import run_trial
+from tests.hot_path import build_transformers, padded_scores
 
 pytestmark = [
     pytest.mark.gpu,
@@ -42,7 +41,7 @@ def test_float32_scores_agree_with_the_cpu(tiny_config: Compose, bases_dir: Path
     config = tiny_config("engine.dtype=float32")
     base = ensure_base_model(config, bases_dir)
     on_cpu, on_gpu = _engine(config, base, "cpu"), _engine(config, base, "cuda")
-    generator = TransformersSampler(on_gpu.policy, load_tokenizer(base), config.rollout)
+    generator = build_transformers(on_gpu.policy, load_tokenizer(base), config.rollout)
     rollouts = [r for group in generator.sample(load_task(config.task).heldout(), 4, seed=0) for r in group]
     expected, found = on_cpu.score(rollouts), on_gpu.score(rollouts)
     for name in ("logprobs", "entropies", "ref_logprobs"):
@@ -77,7 +76,7 @@ def test_flash_on_packed_tokens_scores_and_updates_like_torch_s_attention_on_pad
         policy, reference = load_policy_and_reference(base, torch.float32, config.engine, device)
         limit = config.rollout.max_response_length
         engine = TorchEngine(policy, reference, config.engine, config.optim, limit, device)
-        sampler = TransformersSampler(engine.policy, load_tokenizer(base), config.rollout)
+        sampler = build_transformers(engine.policy, load_tokenizer(base), config.rollout)
         groups = sampler.sample(load_task(config.task).heldout(), 4, seed=0)  # in float32, and so the same for all
         rollouts = [rollout for group in groups for rollout in group]
         scores = engine.score(rollouts)
@@ -106,7 +105,7 @@ def test_gradient_checkpointing_lowers_the_peak_of_an_update(tiny_config: Compos
         problem = Problem("p", "", "", "s", "d")
         batch = collate_rollouts([Rollout(problem, i, (1,), (2,) * 255, "", "stop") for i in range(64)], device)
         torch.cuda.reset_peak_memory_stats()
-        logprobs_and_entropies(model, batch, 4096)[0].sum().backward()
+        padded_scores(model, batch, 4096)[0].sum().backward()
         return torch.cuda.max_memory_allocated()
 
     assert peak(recompute=True) < peak(recompute=False) / 2

@@ -4,14 +4,13 @@ The parts answer at once and remember what they were given; each moves a clock o
 """
 
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 import pytest
 import torch
-from torch import Tensor
 from transformers import get_scheduler
 
 from minrl.config import AlgorithmConfig, TrialConfig
@@ -50,7 +49,6 @@ class Stage:
     asked: list[tuple[Sequence[Problem], int, int]] = field(default_factory=list)
     scored: list[Scores] = field(default_factory=list)
     updates: list[tuple[MiniBatch, Scores, AlgorithmConfig, float]] = field(default_factory=list)
-    loaded: list[list[str]] = field(default_factory=list)
 
     def train(self) -> Sequence[Problem]:
         return PROBLEMS
@@ -62,7 +60,7 @@ class Stage:
         self.now += 0.25
         return Verdict(response)
 
-    def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
+    def sample(self, problems: Sequence[Problem], n: int, seed: int, sampling=None) -> list[list[Rollout]]:
         self.now += 4.0
         self.events.append("sample")
         self.asked.append((problems, n, seed))
@@ -107,14 +105,6 @@ class Stage:
 
     def token_weights(self):
         return {}
-
-    def weights(self) -> Iterator[tuple[str, Tensor]]:
-        yield f"after {len(self.updates)} updates", torch.zeros(1)
-
-    def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
-        self.now += 1.0
-        self.events.append("load_weights")
-        self.loaded.append([name for name, _ in weights])
 
     def state(self) -> dict[str, Any]:
         return {}
@@ -205,14 +195,11 @@ def test_samples_are_those_of_the_step_whatever_the_variant(stage: Stage, tiny_c
     assert expected[0][0] != expected[1][0]
 
 
-def test_a_step_samples_scores_once_and_hands_the_weights_over_after_its_last_update(
-    stage: Stage, tiny_config: Compose
-) -> None:
+def test_a_step_samples_scores_once_and_updates(stage: Stage, tiny_config: Compose) -> None:
     config = tiny_config(*SCORED, "algorithm=grpo")
     told: list[str] = []
     train_step(1, stage.parts(config), TrialProgress(), told.append)
-    assert stage.events == ["sample", "score", "update", "update", "load_weights"]
-    assert stage.loaded == [["after 2 updates"]]
+    assert stage.events == ["sample", "score", "update", "update"]
     assert told == [
         *("sampling", "checking answers", "scoring", "updating"),
         *("updating 1 of 2", "updating 2 of 2"),
@@ -266,18 +253,18 @@ def test_a_critics_values_make_advantages_of_the_rewards(stage: Stage, tiny_conf
 def test_tokens_and_seconds_add_up_over_steps(stage: Stage, tiny_config: Compose) -> None:
     parts, progress = stage.parts(tiny_config(*SCORED, "algorithm=grpo")), TrialProgress()
     first, second = (train_step(step, parts, progress, silent) for step in (1, 2))
-    seconds = {"sample": 4.0, "verify": 2.0, "score": 8.0, "update": 33.0, "step": 47.0}
+    seconds = {"sample": 4.0, "verify": 2.0, "score": 8.0, "update": 32.0, "step": 46.0}
     for metrics in (first, second):
         assert {name: metrics[keys.timing_key(name)] for name in seconds} == seconds
-        assert metrics[keys.PERF_TOKENS_PER_S] == TOKENS / 47
+        assert metrics[keys.PERF_TOKENS_PER_S] == TOKENS / 46
     # Of the first update the two of zero advantage run through no pass; of the second, all of zero, the shortest does.
     trained = 3 + 4 + 5
     for step, metrics in enumerate((first, second), 1):
         assert metrics[keys.PERF_GENERATED_TOKENS] == step * TOKENS
         assert metrics[keys.PERF_TRAINED_TOKENS] == step * trained
-        assert metrics[keys.PERF_WALL_TIME] == step * 47.0
+        assert metrics[keys.PERF_WALL_TIME] == step * 46.0
         assert metrics[keys.BATCH_EMPTY_UPDATES] == 0.0
-    assert progress == TrialProgress(2, 2 * TOKENS, 2 * trained, 94.0, progress.sync_floor)
+    assert progress == TrialProgress(2, 2 * TOKENS, 2 * trained, 92.0, progress.sync_floor)
 
 
 def test_a_step_logs_metrics_of_all_samples_and_of_the_weight_sync(stage: Stage, tiny_config: Compose) -> None:
@@ -335,7 +322,7 @@ def test_a_step_that_keeps_nothing_has_no_metrics_of_an_update(
     metrics = train_step(1, stage.parts(tiny_config(*SCORED, "algorithm=raft")), progress, silent)
     assert not [key for key in metrics if key.startswith("actor/")]
     assert metrics[keys.BATCH_EMPTY_UPDATES] == 2.0
-    assert (progress.step, progress.trained_tokens, stage.events[-1]) == (1, 0, "load_weights")
+    assert (progress.step, progress.trained_tokens, stage.events[-1]) == (1, 0, "score")
 
 
 def test_shuffled_responses_depend_only_on_the_seed_and_the_step(tiny_config: Compose) -> None:
@@ -362,7 +349,7 @@ def test_the_samples_of_several_steps_are_drawn_before_the_first_of_them(tiny_co
     config = tiny_config(*SCORED, "algorithm=grpo", "rollout.refresh_every=2", "trainer.steps=3")
     parts, progress = late.parts(config), TrialProgress()
     metrics = [train_step(step, parts, progress, silent) for step in (1, 2, 3)]
-    draw, train = ["sample", "score"], ["update", "update", "load_weights"]
+    draw, train = ["sample", "score"], ["update", "update"]
     assert late.events == [*draw, *draw, *train, *train, *draw, *train], (
         "step 3 is the last: nothing is drawn for a 4th"
     )

@@ -10,9 +10,9 @@ from tests.trainer.gpu_rehearsal import check_lora_with_sleeping_vllm, check_zer
 
 pytestmark = pytest.mark.vllm
 
-ADVANTAGES_ON_CPU = (
-    "import torch; from minrl.trainer.engines.forward_backward import MicroBatchRunner; "
-    "MicroBatchRunner._stack_advantages = lambda self, samples: torch.ones(len(samples))"
+VALUES_ON_CPU = (
+    "from minrl.trainer.engines import passes; flatten = passes.flatten_values; "
+    "passes.flatten_values = lambda *arguments: flatten(*arguments[:-1], 'cpu')"
 )
 
 
@@ -36,11 +36,11 @@ def test_zero2_in_bfloat16_passes_its_rehearsal(tmp_path: Path, monkeypatch: pyt
 
 def test_a_rehearsal_that_mixes_devices_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The built-in sampler starts faster than vLLM."""
-    simulate_in_rehearsals(tmp_path, monkeypatch, fault=ADVANTAGES_ON_CPU)
+    simulate_in_rehearsals(tmp_path, monkeypatch, fault=VALUES_ON_CPU)
     report, log = rehearse_scale(tmp_path, "paper_24gb", "rollout=native")
     assert report["failures"]
-    assert read_events("mixed") == ["mul"], log
-    assert "in compute_token_losses" in log
+    assert read_events("mixed") == ["index_copy_"], log
+    assert "in pad_values" in log
 
 
 @pytest.mark.parametrize("fault", ["zeroed", pytest.param("stale", marks=pytest.mark.release)])

@@ -19,11 +19,10 @@ from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.sampling import TrainingSampler
-from minrl.trainer.sampling.decoding.scheduler import apply_temperature_and_top_p
+from minrl.trainer.sampling import RolloutSource
+from minrl.trainer.sampling.decoding.draw import apply_temperature_and_top_p
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
-from minrl.trainer.sampling.native_sampler import NativeSampler
-from minrl.trainer.sampling.transformers_sampler import TransformersSampler
+from tests.hot_path import build_native, build_transformers
 
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=1, num_heads=2, initializer_range=0.15)
 PROBLEMS = [Problem(f"p{i}", f"{i}+{i}=", "", "set", "level") for i in range(4)]
@@ -34,11 +33,9 @@ def model(seed: int = 1) -> PreTrainedModel:
     return build_model(SHAPE, build_character_tokenizer(), seed).eval()
 
 
-def generator(kind: type[NativeSampler] | type[TransformersSampler], policy: PreTrainedModel) -> TrainingSampler:
+def generator(kind, policy: PreTrainedModel) -> RolloutSource:
     config = RolloutConfig(max_response_length=12, temperature=T)
-    if kind is NativeSampler:
-        return NativeSampler(policy, build_character_tokenizer(), config, torch.float32)
-    return TransformersSampler(policy, build_character_tokenizer(), config)
+    return kind(policy, build_character_tokenizer(), config)
 
 
 @torch.no_grad()
@@ -49,9 +46,9 @@ def independent(policy: PreTrainedModel, rollout: Rollout, temperature: float = 
     return logits.log_softmax(-1).gather(-1, torch.tensor(rollout.response_ids)[:, None])[:, 0]
 
 
-@pytest.mark.parametrize("kind", [NativeSampler, TransformersSampler])
+@pytest.mark.parametrize("kind", [build_native, build_transformers])
 def test_the_first_update_has_a_ratio_of_1_and_log_probabilities_of_the_sampled_distribution(
-    kind: type[NativeSampler] | type[TransformersSampler],
+    kind,
 ) -> None:
     policy, reference = model(), model(seed=2)
     untrained = copy.deepcopy(policy)
@@ -83,7 +80,7 @@ def test_the_first_update_has_a_ratio_of_1_and_log_probabilities_of_the_sampled_
 def test_a_lower_temperature_sharpens_what_is_drawn() -> None:
     """A hundred draws of a first token at temperature 0.25: shares follow softmax(logits / 0.25)."""
     policy, config = model(), RolloutConfig(max_response_length=1, temperature=0.25)
-    [group] = NativeSampler(policy, build_character_tokenizer(), config, torch.float32).sample(
+    [group] = build_native(policy, build_character_tokenizer(), config, torch.float32).sample(
         PROBLEMS[:1], 2000, seed=0
     )
     with torch.no_grad():
@@ -103,9 +100,9 @@ def test_top_p_keeps_the_tokens_that_transformers_keeps(temperature: float, top_
     assert torch.allclose(found.softmax(-1), expected.softmax(-1))
 
 
-@pytest.mark.parametrize("kind", [NativeSampler, TransformersSampler])
+@pytest.mark.parametrize("kind", [build_native, build_transformers])
 def test_an_evaluation_has_its_own_temperature(
-    kind: type[NativeSampler] | type[TransformersSampler],
+    kind,
 ) -> None:
     policy = model()
     trained = generator(kind, policy)
@@ -140,7 +137,7 @@ def test_sampling_without_a_meaning_is_rejected(settings: list[str], says: str) 
 def test_an_evaluations_length_limit_equals_sampling_with_that_limit():
     policy, tokenizer = model(), build_character_tokenizer()
     config = compose([f"rollout.temperature={T}", "rollout.max_response_length=12", "evaluation.max_response_length=5"])
-    short = NativeSampler(policy, tokenizer, RolloutConfig(max_response_length=5, temperature=T), torch.float32)
+    short = build_native(policy, tokenizer, RolloutConfig(max_response_length=5, temperature=T), torch.float32)
 
     def responses(sampler):
         return [
@@ -149,17 +146,16 @@ def test_an_evaluations_length_limit_equals_sampling_with_that_limit():
             for it in group
         ]
 
-    assert responses(make_evaluation_sampler(generator(NativeSampler, policy), config, tokenizer)) == responses(short)
+    assert responses(make_evaluation_sampler(generator(build_native, policy), config)) == responses(short)
     assert {reason for _, reason, _ in responses(short)} == {"stop", "length"}
 
 
-@pytest.mark.parametrize("backend", [NativeSampler, TransformersSampler])
+@pytest.mark.parametrize("backend", [build_native, build_transformers])
 def test_an_evaluation_may_have_longer_responses_than_training(backend):
     policy, tokenizer = model(), build_character_tokenizer()
     config = compose([f"rollout.temperature={T}", "rollout.max_response_length=2", "evaluation.max_response_length=12"])
-    dtype = [torch.float32] if backend is NativeSampler else []
-    trained = backend(policy, tokenizer, config.rollout, *dtype)
-    longer = backend(policy, tokenizer, RolloutConfig(max_response_length=12, temperature=T), *dtype)
+    trained = backend(policy, tokenizer, config.rollout)
+    longer = backend(policy, tokenizer, RolloutConfig(max_response_length=12, temperature=T))
 
     def responses(sampler):
         return [rollout.response_ids for group in sampler.sample(PROBLEMS, 16, 3) for rollout in group]

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from minrl.core.rollout import Group, Verdict
 
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 # The decorators below set these attributes.
 COMPARES_RESPONSES_ATTR = "compares_responses"
 NEEDS_GREEDY_ATTR = "needs_greedy"
+_NOT_GIVEN = cast("Tensor", None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,16 +56,20 @@ class AdvantageInputs:
 class LossInputs:
     """The argument of a custom loss function (``algorithm.loss``).
 
-    It holds B responses of at most T tokens. All tensors are float32, and 0 after the end of a response. The function
-    returns the loss per token, [B, T], or per response, [B].
+    It holds B responses of at most T tokens. Tensors [B, T] are float32, and 0 after the end of a response. The
+    function returns the loss per token, [B, T], or per response, [B].
 
     Attributes:
-        logprobs: Shape [B, T]. The sampled tokens' log-probabilities under the current policy. Only these have a
-            gradient.
+        logprobs: Shape [B, T]. The sampled tokens' log-probabilities under the current policy. Only these and the
+            entropies have a gradient.
         old_logprobs: Shape [B, T]. The same under the policy that sampled the responses.
         ref_logprobs: Shape [B, T]. The same under the base model, or the reference that a step function has set.
         advantages: Shape [B, T]. Equal within a response, unless a critic or a step function sets them per token.
         mask: Shape [B, T]. 1.0 on the tokens of a response.
+        sampler_logprobs: Shape [B, T]. The log-probabilities that the sampler returned; without any, the old ones.
+        entropies: Shape [B, T]. The current policy's entropy at each token, in nats. To weigh by them, detach them.
+        groups: Shape [B], integers. The number of each response's group in the mini-batch, from 0. A function that
+            compares the responses of a group needs `compares_responses`.
 
     Example:
         >>> def loss(batch: minrl.LossInputs):
@@ -77,6 +82,18 @@ class LossInputs:
     ref_logprobs: Tensor
     advantages: Tensor
     mask: Tensor
+    sampler_logprobs: Tensor = _NOT_GIVEN
+    entropies: Tensor = _NOT_GIVEN
+    groups: Tensor = _NOT_GIVEN
+
+    def __post_init__(self) -> None:
+        """Inputs that are built by hand need only the first five."""
+        if self.sampler_logprobs is None:
+            object.__setattr__(self, "sampler_logprobs", self.old_logprobs)
+        if self.entropies is None:
+            object.__setattr__(self, "entropies", self.mask.new_zeros(self.mask.shape))
+        if self.groups is None:
+            object.__setattr__(self, "groups", self.mask.new_zeros(len(self.mask)).long())
 
 
 def compares_responses[Function: Callable[..., Any]](function: Function) -> Function:

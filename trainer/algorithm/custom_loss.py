@@ -37,7 +37,7 @@ def call_loss_function(function: CustomFunction, inputs: LossInputs) -> CustomLo
 
     A loss of shape [B] has one value per response, which each of its tokens gets. Values on padding become 0, even if
     they are not finite. Their gradient may be NaN, but does not reach the model
-    (`trainer.models.logprobs.scatter_to_padded_rows`).
+    (`trainer.models.collate.ResponseGrid.pad`).
     """
     returned = function(inputs)
     loss, metrics = returned if isinstance(returned, tuple) and len(returned) == 2 else (returned, {})

@@ -7,14 +7,14 @@ depend on how a mini-batch is split.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import batched
 
 import torch
 from torch import Tensor
 
 from minrl.config import AlgorithmConfig
 from minrl.config.choices import Denominator, KlLossType, LossAggMode, Ratio
-from minrl.trainer.algorithm import LossInputs
-from minrl.trainer.algorithm.custom_loss import CustomLossTerms, compute_custom_loss
+from minrl.trainer.algorithm.custom_loss import CustomLossTerms
 
 KL_BOUND = 10.0  # nats per token, for `KlLossType.k3_bounded`; as in verl's `kl_penalty_forward`
 TIE_MARGIN = 1e-5  # smaller margins are rounding: the policy prefers neither response of the pair
@@ -73,15 +73,11 @@ def compute_token_losses(
     - logprobs, old_logprobs, ref_logprobs, mask: [B, T]; the mask is 1.0 on response tokens
     - advantages: [B], one per response, or [B, T], one per token
     - ref_logprobs may be None if kl_loss_coef is 0; the KL term is then zero
-    - custom: the terms of a custom loss that was already computed over the whole mini-batch
+    - custom: the terms of `algorithm.loss`, which replace the built-in policy loss
     """
+    assert (custom is None) == (algorithm.loss is None)
     log_ratio = (logprobs - old_logprobs) * mask
     token_advantages = advantages if advantages.dim() == 2 else advantages[:, None]
-    if algorithm.loss is not None and custom is None:
-        assert ref_logprobs is not None  # engines always score with the reference
-        custom = compute_custom_loss(
-            LossInputs(logprobs, old_logprobs, ref_logprobs, token_advantages * mask, mask), algorithm
-        )
     if custom is None:
         policy, clipped = _compute_policy_loss(logprobs, log_ratio, token_advantages, mask, algorithm)
     else:
@@ -104,13 +100,16 @@ def compute_dpo_loss(
 
     Rows 2i and 2i + 1 are a pair. signs: [B], 1 for the chosen response and -1 for the rejected one. margin = beta *
     (log(pi / ref) of the chosen - log(pi / ref) of the rejected), where a response's log is the sum over its tokens.
-    Raises ValueError if two rows are not one chosen and one rejected response.
     """
-    if len(signs) % 2 or signs.view(-1, 2).sum(-1).any():
-        raise ValueError("rows are not pairs of a chosen and a rejected response")
     log_ratios = ((logprobs - ref_logprobs) * mask).sum(-1)
     margins = beta * (signs * log_ratios).view(-1, 2).sum(-1)
     return -torch.nn.functional.logsigmoid(margins), margins.detach()
+
+
+def require_preference_pairs(signs: Sequence[float]) -> None:
+    """Raises ValueError if two rows are not one chosen and one rejected response."""
+    if len(signs) % 2 or any(first + second for first, second in batched(signs, 2, strict=True)):
+        raise ValueError("rows are not pairs of a chosen and a rejected response")
 
 
 def preference_accuracies(margins: Tensor) -> Tensor:

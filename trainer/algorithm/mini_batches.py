@@ -19,13 +19,14 @@ from minrl.trainer.algorithm.advantage import GroupAdvantages, TokenAdvantages
 class TrainingSample:
     """A kept response with its advantage. `index` is its row among all responses of the step (group by group).
 
-    `tokens`, if given, has one advantage per token, which replaces `advantage`.
+    `tokens`, if given, has one advantage per token, which replaces `advantage`. `group` is the number of its group.
     """
 
     index: int
     rollout: Rollout
     advantage: float
     tokens: TokenAdvantages | None = None
+    group: int = 0
 
     @property
     def num_tokens(self) -> int:
@@ -43,6 +44,10 @@ class MiniBatch:
     all_lengths: tuple[int, ...]
 
     @property
+    def rollouts(self) -> list[Rollout]:
+        return [sample.rollout for sample in self.samples]
+
+    @property
     def kept_lengths(self) -> tuple[int, ...]:
         return tuple(len(sample.rollout.response_ids) for sample in self.samples)
 
@@ -54,7 +59,8 @@ def split_into_mini_batches(
 
     With a `shuffle_seed`, the mini-batches have as many responses as without, drawn at random from all groups.
     """
-    update_indices = [index * updates // len(groups) for index, group in enumerate(groups) for _ in group.rollouts]
+    group_numbers = [number for number, group in enumerate(groups) for _ in group.rollouts]
+    update_indices = [number * updates // len(groups) for number in group_numbers]
     if shuffle_seed is not None:
         random.Random(shuffle_seed).shuffle(update_indices)
     samples: list[list[TrainingSample]] = [[] for _ in range(updates)]
@@ -66,7 +72,7 @@ def split_into_mini_batches(
     for index, (update, (rollout, advantage, kept, tokens)) in enumerate(zip(update_indices, rows, strict=True)):
         lengths[update].append(len(rollout.response_ids))
         if kept:
-            samples[update].append(TrainingSample(index, rollout, advantage, tokens))
+            samples[update].append(TrainingSample(index, rollout, advantage, tokens, group_numbers[index]))
     return [MiniBatch(tuple(kept), tuple(all_lengths)) for kept, all_lengths in zip(samples, lengths, strict=True)]
 
 

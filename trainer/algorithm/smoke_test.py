@@ -32,6 +32,7 @@ from minrl.trainer.algorithm.custom_loss import average_custom_metrics, call_los
 from minrl.trainer.algorithm.fake_device import NUMPY_OPS, FakeDeviceMode
 
 TEST_LENGTHS = (6, 4, 2, 5)
+TEST_GROUPS = (0, 0, 0, 1)  # a check splits the first group
 TEST_ADVANTAGES = (1.0, -1.0, 0.5, -0.5)
 MAX_ERROR_CHARS = 200  # characters of an error message, because torch lists everything that it would accept
 MAX_LOG_RATIOS = (0.0, 0.0, 0.5, 0.5)  # largest |log pi - log pi_old|: the first two responses are on-policy
@@ -81,7 +82,7 @@ def learns_without_advantage(algorithm: AlgorithmConfig) -> bool:
     key = (function.function, repr(function.arguments))
     if key not in _LEARNS_CACHE:
         batch = _make_test_batch()
-        gradient = _compute_logprob_gradient(
+        gradient = _compute_output_gradient(
             call_loss_function(function, replace(batch, advantages=torch.zeros_like(batch.mask))).loss, batch
         )
         _LEARNS_CACHE[key] = bool(gradient.any())
@@ -108,7 +109,7 @@ def _check_loss(function: CustomFunction) -> None:
     terms = _call_reporting_errors(function, lambda: call_loss_function(function, batch))
     _check_metric_names(function, map(keys.actor_key, average_custom_metrics({name: 1.0 for name in terms.totals})))
     loss = terms.loss
-    gradient = _call_reporting_errors(function, lambda: _compute_logprob_gradient(loss, batch))
+    gradient = _call_reporting_errors(function, lambda: _compute_output_gradient(loss, batch))
     if not (loss.isfinite().all() and gradient.isfinite().all()):
         problem = "has a gradient of NaN or infinity" if loss.isfinite().all() else "returned NaN or infinity"
         if _is_loss_finite(function, _make_test_batch(width=min(TEST_LENGTHS))):
@@ -227,15 +228,17 @@ def _is_loss_finite(function: CustomFunction, batch: LossInputs) -> bool:
     """Whether the loss and its gradient can be computed, and are finite on all tokens."""
     try:
         loss = call_loss_function(function, batch).loss
-        return bool(loss.isfinite().all() and _compute_logprob_gradient(loss, batch).isfinite().all())
+        return bool(loss.isfinite().all() and _compute_output_gradient(loss, batch).isfinite().all())
     except Exception:
         return False
 
 
-def _compute_logprob_gradient(loss: Tensor, batch: LossInputs) -> Tensor:
+def _compute_output_gradient(loss: Tensor, batch: LossInputs) -> Tensor:
     """The gradient of the summed loss as it reaches the model: 0 on padding."""
-    gradient = torch.autograd.grad(loss.sum(), batch.logprobs, allow_unused=True)[0] if loss.requires_grad else None
-    return torch.zeros_like(batch.mask) if gradient is None else gradient.where(batch.mask > 0, 0.0)
+    if not loss.requires_grad:
+        return torch.zeros_like(batch.mask)
+    gradients = torch.autograd.grad(loss.sum(), (batch.logprobs, batch.entropies), materialize_grads=True)
+    return torch.stack(gradients).where(batch.mask > 0, 0.0)
 
 
 def _make_test_batch(rows: slice = slice(None), width: int | None = None) -> LossInputs:
@@ -250,9 +253,12 @@ def _make_test_batch(rows: slice = slice(None), width: int | None = None) -> Los
     old_noise, reference_noise = (2 * torch.rand(2, *mask.shape, generator=rng) - 1) * logprobs.abs().clamp(max=1)
     old = logprobs + old_noise * torch.tensor(MAX_LOG_RATIOS)[:, None]
     reference = logprobs + reference_noise * 0.2
-    values = (logprobs, old, reference, torch.tensor(TEST_ADVANTAGES)[:, None], torch.ones(1))
-    batch = LossInputs(*(tensor.where(mask, 0.0)[rows, :width].contiguous() for tensor in values))
+    sampler, entropies = old + reference_noise * old.abs().clamp(max=0.1), 3 * torch.rand(mask.shape, generator=rng)
+    values = (logprobs, old, reference, torch.tensor(TEST_ADVANTAGES)[:, None], torch.ones(1), sampler, entropies)
+    padded = (tensor.where(mask, 0.0)[rows, :width].contiguous() for tensor in values)
+    batch = replace(LossInputs(*padded), groups=torch.tensor(TEST_GROUPS)[rows])
     batch.logprobs.requires_grad_()
+    batch.entropies.requires_grad_()
     return batch
 
 

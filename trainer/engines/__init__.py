@@ -20,6 +20,10 @@ ShardWriter = Callable[[Path], None]
 class Engine(Protocol):
     """What the training loop needs from an engine. `trainer.engines.torch_engine` is the default one."""
 
+    @property
+    def version(self) -> int:
+        """Changes whenever the policy's weights do. A sampler then asks for `weights`."""
+
     def score(self, rollouts: Sequence[Rollout], models: Scoring = Scoring.both) -> Scores:
         """Log-probabilities, entropies and, with a critic, values of `rollouts`, in order, without gradients.
 

@@ -14,9 +14,10 @@ from minrl.config import AlgorithmConfig, TrialConfig
 from minrl.core.rollout import Rollout, Scores, Scoring
 from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.engines import ShardWriter
+from minrl.trainer.engines.critic import CriticTrainer
 from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
 from minrl.trainer.engines.distributed.controller import RankController
-from minrl.trainer.engines.torch_engine import CriticTrainer, copy_state_to_host
+from minrl.trainer.engines.torch_engine import copy_state_to_host
 
 
 class DeepSpeedEngineWithCritic(DeepSpeedEngine):

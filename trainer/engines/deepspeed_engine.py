@@ -64,6 +64,10 @@ class DeepSpeedEngine:
         """The trained module. With ZeRO-3 it has its weights only during a forward pass of the engine."""
         return self._shard.policy
 
+    @property
+    def version(self) -> int:
+        return self._shard.version
+
     def score(self, rollouts: Sequence[Rollout], models: Scoring = Scoring.both) -> Scores:
         shares: list[tuple[list[int], Scores]] = self._controller.call("shard.score", list(rollouts), models)
         return _merge_rank_scores(shares)

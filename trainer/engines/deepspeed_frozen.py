@@ -20,7 +20,12 @@ from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.distributed.messages import OnlyOnRank0
 from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
-from minrl.trainer.engines.frozen_models import FrozenModels, check_context_length, load_frozen_model
+from minrl.trainer.engines.frozen_models import (
+    FrozenModels,
+    check_context_length,
+    list_scores_in_order,
+    load_frozen_model,
+)
 from minrl.trainer.models.build import load_hf_config
 
 MOVED_REFERENCE = "reference"
@@ -49,7 +54,7 @@ class FrozenModelsShard:
     def load(self, name: str, path: Path) -> None:
         self._others[name] = load_frozen_model(path, self._config, self._device)
 
-    def score(self, name: str, rollouts: Sequence[Rollout]) -> dict[int, tuple[Tensor, Tensor]]:
+    def score(self, name: str, rollouts: Sequence[Rollout]) -> dict[int, tuple[Tensor, ...]]:
         if name != MOVED_REFERENCE:
             return self._passes.score_local_rows(self._others[name], rollouts)
         with self._with_moved_weights() as model:
@@ -141,8 +146,7 @@ class DistributedFrozenModels(FrozenModels):
         check_context_length(name, load_hf_config(self._distributed_paths[name]), rollouts)
         shares = self._controller.call("frozen.score", name, list(rollouts))
         by_row = {row: scores for share in shares for row, scores in share.items()}
-        rows = [by_row[row] for row in range(len(rollouts))]
-        return [logprobs for logprobs, _ in rows], [entropies for _, entropies in rows]
+        return list_scores_in_order(by_row)
 
     def reset_reference(self, weights: Iterable[tuple[str, Tensor]], mix: float) -> None:
         if not self._moves_on_ranks:

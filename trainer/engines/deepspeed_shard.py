@@ -24,7 +24,7 @@ from transformers import PreTrainedModel
 from minrl.config import AlgorithmConfig, TrialConfig
 from minrl.config.choices import Dtype, Offload
 from minrl.config.device import runs_on_gpu
-from minrl.core.errors import ConfigError, DivergedError
+from minrl.core.errors import ConfigError
 from minrl.core.gpus import name_gpus_by_number
 from minrl.core.rollout import Rollout, Scores, Scoring
 from minrl.trainer.algorithm.mini_batches import MiniBatch
@@ -37,10 +37,13 @@ from minrl.trainer.engines.deepspeed_state import ShardState, gathered_parameter
 from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.token_weights import TokenWeights
-from minrl.trainer.engines.update_metrics import compute_actor_metrics, is_update_finite, merge_loss_totals
+from minrl.trainer.engines.update import apply_update, are_tensors_finite
+from minrl.trainer.engines.update_metrics import compute_actor_metrics, merge_loss_totals
 from minrl.trainer.models.attention import get_compute_dtype
+from minrl.trainer.models.collate import TokenBatch
+from minrl.trainer.models.head import HeadOptions
 from minrl.trainer.models.linker_path import quote_torch_library_path
-from minrl.trainer.models.logprobs import logprobs_and_entropies
+from minrl.trainer.models.logprobs import score_tokens
 from minrl.trainer.models.lora import (
     adapter_autocast,
     iter_policy_weights,
@@ -60,13 +63,13 @@ class _PolicyWrapper(torch.nn.Module):
         self.policy = policy
         self._autocast = adapter_autocast(policy, device)
 
-    def forward(self, *arguments: Any, **options: Any) -> tuple[Tensor, Tensor]:
+    def forward(self, tokens: TokenBatch, options: HeadOptions) -> tuple[Tensor, ...]:
         with self._autocast:  # here, because DeepSpeed turns off one around its engine
-            return logprobs_and_entropies(self.policy, *arguments, **options)
+            return score_tokens(self.policy, tokens, options)
 
 
 class DeepSpeedShard:
-    """One rank's part of the DeepSpeed engine.
+    """One rank's part of the DeepSpeed engine, and its `TrainedWeights`.
 
     `policy` and `reference` have the dtype in which the trial computes. DeepSpeed takes over the policy.
     """
@@ -128,23 +131,28 @@ class DeepSpeedShard:
         )
         self._release_gathered_weights()
         totals = merge_loss_totals(self._world.gather(totals))
-        norm = self._clip_grad_norm()
-        if not is_update_finite(norm, totals):
-            raise DivergedError("the loss or its gradient is not finite")
+        return compute_actor_metrics(totals, apply_update(self, totals, lr), lr, algorithm)
+
+    def clip_gradient(self) -> float:
+        if self._deepspeed_clips:
+            return 0.0
+        return torch.nn.utils.clip_grad_norm_(trainable_parameters(self.policy).values(), self._grad_clip).item()
+
+    def step(self, lr: float) -> float | None:
         for group in self._engine.optimizer.param_groups:
             group["lr"] = lr
-        self.state.average.wait()
+        self.state.begin_change()
         self._engine.step()
-        if self._deepspeed_clips:
-            norm = float(self._engine.get_global_grad_norm())
-            if self._engine.optimizer.overflow or not math.isfinite(norm):  # DeepSpeed skipped the step
-                raise DivergedError("the loss or its gradient is not finite")
-        self.state.updates += 1
-        if not self._is_true_on_all_ranks(
-            all(torch.isfinite(shard).all().item() for shard in self._iter_local_weights())
-        ):
-            raise DivergedError("a weight is not finite")
-        return compute_actor_metrics(totals, norm, lr, algorithm)
+        norm = None
+        if self._deepspeed_clips:  # it skips the step after an overflow
+            norm = math.inf if self._engine.optimizer.overflow else float(self._engine.get_global_grad_norm())
+        self.state.updates += norm is None or math.isfinite(norm)
+        return norm
+
+    def are_finite(self) -> bool:
+        return all(
+            self._world.gather(are_tensors_finite([each for each in self._iter_local_weights() if each.numel()]))
+        )
 
     def token_weights(self) -> Mapping[int, TokenWeights]:
         """Those of this rank's share in the last update."""
@@ -164,10 +172,10 @@ class DeepSpeedShard:
         self._pass_config.micro_batch_tokens = micro_batch_tokens
         self._pass_config.logit_chunk_tokens = logit_chunk_tokens
 
-    def _forward(self, policy: PreTrainedModel, *arguments: Any, **options: Any) -> tuple[Tensor, Tensor]:
+    def _forward(self, policy: PreTrainedModel, tokens: TokenBatch, options: HeadOptions) -> tuple[Tensor, ...]:
         """Runs the policy through DeepSpeed's engine."""
-        values: tuple[Tensor, Tensor] = self._engine(*arguments, **options, agree=self._agree_on_num_chunks)
-        return values
+        outputs: tuple[Tensor, ...] = self._engine(tokens, replace(options, sync_num_chunks=self._sync_num_chunks))
+        return outputs
 
     def _release_gathered_weights(self) -> None:
         """Leaves each rank with only its shards. Each method that runs passes calls this after the last one.
@@ -178,7 +186,7 @@ class DeepSpeedShard:
         if self._stage == 3:  # the engine's method of this name also runs Python's garbage collector
             self._engine.optimizer.empty_partition_cache()
 
-    def _agree_on_num_chunks(self, chunks: int) -> int:
+    def _sync_num_chunks(self, chunks: int) -> int:
         """The number of chunks for all ranks, because with ZeRO-3 they gather the head together for each chunk.
 
         On a GPU it is also the same in all passes. ZeRO-3 fetches weights ahead only while passes repeat the first one.
@@ -198,18 +206,6 @@ class DeepSpeedShard:
 
         return backward
 
-    def _clip_grad_norm(self) -> float:
-        """Clips plain float32 gradients and returns their norm.
-
-        Otherwise returns 0, because DeepSpeed knows it after the step.
-        """
-        if self._deepspeed_clips:
-            return 0.0
-        return torch.nn.utils.clip_grad_norm_(trainable_parameters(self.policy).values(), self._grad_clip).item()
-
-    def _is_true_on_all_ranks(self, condition: bool) -> bool:
-        return all(self._world.gather(condition))
-
     def _iter_local_weights(self) -> Iterator[Tensor]:
         parameters: Iterable[Any] = trainable_parameters(self.policy).values()  # which have more attributes with ZeRO-3
         for parameter in parameters:
@@ -219,6 +215,10 @@ class DeepSpeedShard:
                 yield parameter.detach()
 
     # --- complete weights ---------------------------------------------------------------------------------------------
+
+    @property
+    def version(self) -> int:
+        return self.state.version
 
     def weights(self) -> Iterator[tuple[str, Tensor]]:
         """All weights, tied ones under each of their names.

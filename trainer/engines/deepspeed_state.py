@@ -51,6 +51,7 @@ class ShardState:
         self._device = device
         self._world = world
         self.updates = 0  # optimizer steps taken
+        self.version = 0  # as in `Engine`
         self._parts: dict[str, dict[str, Any]] = {}
         # ZeRO-3 copies each offloaded weight to the GPU to read it. A thread would hold all these copies at once.
         reads_copies = stage == 3 and engine.zero_offload_optimizer() is not None
@@ -111,10 +112,15 @@ class ShardState:
             return list(self._engine.optimizer.fp32_partitioned_groups_flat)
         return [flat for group in optimizer.param_groups for flat in group["params"]]
 
+    def begin_change(self) -> None:
+        """Call it before the trained weights change."""
+        self.average.wait()
+        self.version += 1
+
     @torch.no_grad()
     def set_weights(self, weights: OnlyOnRank0[Mapping[str, Tensor]]) -> None:
         """Sets the trained parameters from rank 0's complete ones. Each rank receives only its part."""
-        self.average.wait()
+        self.begin_change()
         if self._stage == 3:  # an update leaves small parameters gathered, and these copies would keep their values
             self._engine.optimizer.empty_partition_cache()
         for name, parameter in trainable_parameters(self._policy).items():

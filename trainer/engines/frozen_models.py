@@ -17,11 +17,11 @@ from minrl.config.choices import Attention, Dtype
 from minrl.config.model import RESERVED_MODEL_NAMES
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.core.rollout import Rollout
-from minrl.trainer.engines.forward_backward import MicroBatchRunner, num_tokens
+from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.models.adapter_weights import merge_adapters
 from minrl.trainer.models.attention import configure_attention, get_compute_dtype
 from minrl.trainer.models.build import load_policy, load_tokenizer
-from minrl.trainer.models.fused_kernels import FUSED_MODEL_TYPES, enable_fused_kernels
+from minrl.trainer.models.fused_kernels import enable_fused_kernels
 from minrl.trainer.models.lora import copy_weights, load_policy_copy
 from minrl.trainer.models.lora_files import load_unmerged_weights, read_saved_adapter_rank
 from minrl.trainer.models.prompt_lengths import get_context_length
@@ -39,7 +39,7 @@ def load_frozen_model(path: Path, config: TrialConfig, device: torch.device, is_
     if adapter_rank:
         copy_weights(model, load_unmerged_weights(path, dtype))
     configure_attention(model, config.engine, device)
-    if config.engine.fused and model.config.model_type in FUSED_MODEL_TYPES:
+    if config.engine.fused:
         enable_fused_kernels(model)
     frozen: PreTrainedModel = model.to(device).eval().requires_grad_(False)
     return frozen
@@ -48,9 +48,14 @@ def load_frozen_model(path: Path, config: TrialConfig, device: torch.device, is_
 def check_context_length(name: str, hf_config: PreTrainedConfig, rollouts: Sequence[Rollout]) -> None:
     """Raises `ConfigError` if a rollout exceeds the context length of the model `name`."""
     positions = get_context_length(hf_config)
-    longest = max(map(num_tokens, rollouts), default=0)
+    longest = max((rollout.num_tokens for rollout in rollouts), default=0)
     if positions is not None and longest > positions:
         raise ConfigError(f"the model {name} has {positions} positions, too few for a text of {longest} tokens")
+
+
+def list_scores_in_order(by_row: Mapping[int, Sequence[Tensor]]) -> tuple[list[Tensor], list[Tensor]]:
+    """The log-probabilities and the entropies of all rows."""
+    return [by_row[row][0] for row in sorted(by_row)], [by_row[row][1] for row in sorted(by_row)]
 
 
 class FrozenModels:
@@ -101,7 +106,7 @@ class FrozenModels:
         engine = self._reference_engine if name == "reference" else self._config.engine
         rollout = self._config.rollout
         passes = MicroBatchRunner(engine, rollout.max_response_length, self._device, temperature=rollout.temperature)
-        return passes.score_with_model(self._models[name], rollouts)
+        return list_scores_in_order(passes.score_local_rows(self._models[name], rollouts))
 
     # --- the reference ------------------------------------------------------------------------------------------------
 

@@ -42,6 +42,12 @@ def build_muon(
     return [first, build_adamw(others, lr, weight_decay, beta1, beta2)] if others else [first]
 
 
+def step_at_rate(optimizer: Optimizer, lr: float) -> None:
+    for group in optimizer.param_groups:
+        group["lr"] = lr
+    optimizer.step()
+
+
 BUILT_IN_OPTIMIZERS: Mapping[str, Callable[..., Any]] = {"adamw": build_adamw, "sgd": build_sgd, "muon": build_muon}
 
 

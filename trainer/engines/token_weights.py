@@ -5,7 +5,6 @@ is the sum of the tokens' gradients with these weights. So a positive weight mak
 bonus acts on all tokens of the vocabulary, and is not a part of it.
 """
 
-from collections.abc import Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -13,38 +12,49 @@ import numpy.typing as npt
 import torch
 from torch import Tensor
 
+from minrl.trainer.algorithm import LossInputs
+from minrl.trainer.engines.passes import Pass, read_by_row
+
 ROUNDING = 1e-5  # a weight that is this close to that of the KL loss alone, relative to its size, is equal to it
 
 
 class TokenWeights(NamedTuple):
-    """Of one response, [T] each. is_trained: whether the token has a weight besides that of the KL loss."""
+    """Of one response, [T] each.
+
+    is_trained: whether the token has a weight besides that of the KL loss.
+    ratios: its probability just before the update, divided by that under the policy that sampled it.
+    """
 
     values: npt.NDArray[np.float32]
     is_trained: npt.NDArray[np.bool_]
+    ratios: npt.NDArray[np.float32]
 
 
 class TokenWeightRecorder:
-    """Collects the weights of the micro-batches of one mini-batch. It changes no gradient."""
+    """Collects the weights of the passes of one mini-batch, on the device. It changes no gradient."""
 
-    def __init__(self, lengths: Sequence[int] = ()) -> None:
-        self._lengths = lengths
-        self._micro_batches: list[tuple[Sequence[int], Tensor, Tensor]] = []
+    def __init__(self) -> None:
+        self._passes: list[tuple[Pass, list[Tensor]]] = []
 
-    def watch(self, rows: Sequence[int], logprobs: Tensor, loss: Tensor, kl_loss: Tensor | None) -> None:
-        """Call it before the backward pass of `loss`, of which `kl_loss` is a term. logprobs: [B, T], of `rows`."""
-        kl_slopes = logprobs.new_zeros(())
+    def watch(self, each: Pass, inputs: LossInputs, loss: Tensor, kl_loss: Tensor | None) -> None:
+        """Call it before the backward pass of `loss`, of which `kl_loss` is a term."""
+        ratios = (inputs.logprobs.detach() - inputs.old_logprobs).exp()
+        from_kl = torch.zeros_like(ratios)
         if kl_loss is not None and kl_loss.requires_grad:
-            (kl_slopes,) = torch.autograd.grad(kl_loss, logprobs, retain_graph=True)
+            from_kl = 0 - torch.autograd.grad(kl_loss, inputs.logprobs, retain_graph=True)[0]
         scales: list[Tensor] = []  # an engine may multiply the loss before its backward pass
+
+        def record(slopes: Tensor) -> None:
+            weights = 0 - slopes / scales[0]
+            is_trained = ~weights.isclose(from_kl, rtol=ROUNDING, atol=0)
+            self._passes.append((each, list(map(each.tokens.responses.flatten, (weights, is_trained.float(), ratios)))))
+
         loss.register_hook(scales.append)
-        logprobs.register_hook(lambda slopes: self._micro_batches.append((rows, slopes / scales[0], kl_slopes)))
+        inputs.logprobs.register_hook(record)
 
     def read(self) -> dict[int, TokenWeights]:
         """By row of the mini-batch. Rows that had no backward pass are left out."""
-        by_row = {}
-        for rows, slopes, kl_slopes in self._micro_batches:
-            weights, from_kl = (0 - each.float().cpu().numpy() for each in (slopes, kl_slopes))  # faster to slice
-            is_trained = ~np.isclose(weights, from_kl, rtol=ROUNDING, atol=0)
-            for row, values, trained in zip(rows, weights, is_trained, strict=True):
-                by_row[row] = TokenWeights(values[: self._lengths[row]], trained[: self._lengths[row]])
-        return by_row
+        return {
+            row: TokenWeights(weights.numpy(), is_trained.numpy() > 0, ratios.numpy())
+            for row, (weights, is_trained, ratios) in read_by_row(self._passes).items()
+        }

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from minrl.config import AlgorithmConfig
 from minrl.config.choices import Objective
 from minrl.core import keys
-from minrl.trainer.algorithm.custom_loss import COUNT_PREFIX, TOTAL_PREFIX, average_custom_metrics
+from minrl.trainer.algorithm.custom_loss import average_custom_metrics
 
 _REDUCERS: Mapping[str, Callable[[Sequence[float]], float]] = {"highest": max, "lowest": min}
 
@@ -18,13 +18,6 @@ def merge_loss_totals(shares: Sequence[Mapping[str, float]]) -> dict[str, float]
     """
     names = dict.fromkeys(name for share in shares for name in share)
     return {name: _REDUCERS.get(name, sum)([share.get(name, 0.0) for share in shares]) for name in names}
-
-
-def is_update_finite(norm: float, totals: Mapping[str, float]) -> bool:
-    """Whether an update can use these totals. The metrics of a custom loss do not count, so they cannot end a trial."""
-    return math.isfinite(norm) and all(
-        math.isfinite(value) for name, value in totals.items() if not name.startswith((TOTAL_PREFIX, COUNT_PREFIX))
-    )
 
 
 def compute_actor_metrics(

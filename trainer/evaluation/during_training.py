@@ -28,7 +28,7 @@ from minrl.trainer.rewards.accuracy import (
 from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rewards.overlap import grade_during
 from minrl.trainer.rewards.report import RewardReport
-from minrl.trainer.sampling import Sampler
+from minrl.trainer.sampling import RolloutSource
 from minrl.trainer.sampling.multi_turn.metrics import compute_episode_metrics
 from minrl.trainer.step.rollout_metrics import build_sample_rows, compute_entropy_and_kl
 
@@ -50,7 +50,7 @@ class HeldoutEvaluation:
 
 
 def evaluate_heldout(
-    sampler: Sampler,
+    sampler: RolloutSource,
     engine: Engine,
     task: Task,
     problems: Sequence[Problem],

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from minrl.config import TaskConfig, TrialConfig
-from minrl.config.choices import GeneratorBackend
 from minrl.core.errors import ConfigError
 from minrl.core.file_hashes import hash_json
 from minrl.core.masking import mask_certain_secrets
@@ -72,7 +71,7 @@ def _can_take_over_vllm(planned: PlannedEvaluation, trial: TrialConfig) -> bool:
     def list_engine_settings(config: TrialConfig) -> list[object]:
         return [config.rollout.backend, config.rollout.gpu_memory_utilization, config.engine.dtype]
 
-    if planned.value is None or trial.rollout.backend is not GeneratorBackend.vllm:
+    if planned.value is None or not trial.rollout.traits.starts_slowly:
         return False
     return list_engine_settings(planned.value.apply_to(trial)) == list_engine_settings(trial)
 

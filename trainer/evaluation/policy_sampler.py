@@ -10,7 +10,7 @@ from minrl.config import TrialConfig
 from minrl.config.device import pick_device
 from minrl.trainer.evaluation.evaluated_model import EvaluatedModel
 from minrl.trainer.models.attention import get_compute_dtype
-from minrl.trainer.sampling import TrainingSampler
+from minrl.trainer.sampling import RolloutSource
 from minrl.trainer.sampling.build import build_saved_model_sampler, read_policy_adapter_rank
 from minrl.trainer.sampling.vllm_reuse import keep_vllm_running
 
@@ -20,10 +20,10 @@ class PolicySamplerCache:
 
     def __init__(self, models: Iterable[EvaluatedModel]) -> None:
         self._models = list(models)
-        self._sampler: TrainingSampler | None = None
+        self._sampler: RolloutSource | None = None
         self._loaded: tuple[str, TrialConfig, int] | None = None  # the arguments of the last call
 
-    def load_policy(self, model: EvaluatedModel, config: TrialConfig, prompt_tokens: int) -> TrainingSampler:
+    def load_policy(self, model: EvaluatedModel, config: TrialConfig, prompt_tokens: int) -> RolloutSource:
         """A sampler with the weights of `model`. It is valid until the next call with other arguments."""
         if self._sampler is None or self._loaded != (model.place, config, prompt_tokens):
             self.close()

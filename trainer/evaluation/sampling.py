@@ -1,12 +1,11 @@
 """Samples and grades a model's responses to problems, in chunks, and reports progress."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import batched
 
-from transformers import PreTrainedTokenizerBase
-
-from minrl.config import RolloutConfig, TrialConfig
+from minrl.config import TrialConfig
 from minrl.config.sampling import RESPONSES_PER_RANK, problems_per_sampler_call
 from minrl.core.rollout import Group, Problem, Rollout
 from minrl.core.seeds import derive_seed
@@ -16,15 +15,13 @@ from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.evaluation.evaluated_model import EvaluatedModel
 from minrl.trainer.evaluation.policy_sampler import PolicySamplerCache
 from minrl.trainer.evaluation.rules import ModelRules
-from minrl.trainer.models.packing import pack_by_token_budget
 from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
 from minrl.trainer.rewards.overlap import grade_each_batch
-from minrl.trainer.sampling import BatchingSampler, Sampler, SampleRequest, TrainingSampler
+from minrl.trainer.sampling import RolloutSource, SampleRequest
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.sampling.for_evaluation import choose_evaluation_options, make_evaluation_sampler
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from minrl.trainer.sampling.shared_batches import SharedBatches
-from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 
 
 @dataclass(frozen=True)
@@ -48,23 +45,12 @@ OnProgress = Callable[[SamplingProgress], None]
 class LoadedModel:
     """Weights that are ready to be evaluated, in a running trial or from a folder.
 
-    config: what `sampler` was built with. tokenizer: needed if the evaluation has a lower limit than that.
-    prompt_lengths: only for a sampler whose responses depend on their batch; those of the problems, in tokens.
+    config: what `sampler` was built with.
     """
 
-    sampler: TrainingSampler
+    sampler: RolloutSource
     config: TrialConfig
     grade: Callable[[Sequence[Sequence[Rollout]]], list[Group]]
-    tokenizer: PreTrainedTokenizerBase | None = None
-    prompt_lengths: Sequence[int] | None = None
-
-
-@dataclass(frozen=True)
-class _Chunk:
-    """The problems in these `rows` are sampled and graded together. Their responses may need several requests."""
-
-    rows: Sequence[int]
-    requests: Sequence[SampleRequest]
 
 
 class EvaluationBatches:
@@ -82,8 +68,7 @@ class EvaluationBatches:
         if sampler is not None:
             if self._shared is None:
                 self._shared = SharedBatches(sampler, RESPONSES_PER_RANK * model.config.engine.ranks)
-            chunks = _plan_chunks(evaluation, model, problems, seed)
-            self._shared.expect(request for chunk in chunks for request in chunk.requests)
+            self._shared.expect(_plan_requests(evaluation, model, problems, seed))
 
     def attach(self, model: LoadedModel, problems: Sequence[Problem]) -> LoadedModel:
         """The model for an announced call."""
@@ -92,11 +77,11 @@ class EvaluationBatches:
         return replace(model, sampler=self._shared)
 
 
-def _find_batching_sampler(model: LoadedModel, problems: Sequence[Problem]) -> TrainingSampler | None:
+def _find_batching_sampler(model: LoadedModel, problems: Sequence[Problem]) -> RolloutSource | None:
     sampler = model.sampler
-    if isinstance(sampler, EpisodeSampler) and not sampler.needs_episodes(problems):
-        sampler = sampler.sampler
-    return sampler if isinstance(sampler, BatchingSampler) else None
+    if isinstance(sampler, EpisodeSampler):
+        return None if sampler.needs_episodes(problems) else sampler.sampler
+    return sampler
 
 
 def evaluate_model(
@@ -110,33 +95,27 @@ def evaluate_model(
     """The graded responses to each problem, in order. Every evaluation after training runs through this function.
 
     shrink: leaves out of a graded group what the caller does not need. The texts and tokens can take gigabytes.
-
-    With `prompt_lengths`, chunks are the batches that `rollout.max_tokens_in_flight` allows, each with its own seed. So
-    a response depends on the other problems in its chunk, as in training. With the other samplers each response has its
-    own seed, and chunks change nothing. Equal arguments give equal responses on a CPU.
     """
     k, config = evaluation.sampling.k, _apply_evaluation(evaluation, model)
-    sampler = make_evaluation_sampler(model.sampler, config, model.tokenizer)
-    chunks = _plan_chunks(evaluation, model, problems, seed)
-    graded = dict[int, Group]()
+    sampler = make_evaluation_sampler(model.sampler, config)
+    graded: list[Group] = []
 
     def report_progress(phase: str) -> None:
-        num_correct = sum(group.num_correct for group in graded.values())
-        on_progress(
-            SamplingProgress(len(graded), len(problems), phase, num_correct / (k * len(graded)) if graded else None)
-        )
+        accuracy = sum(group.num_correct for group in graded) / (k * len(graded)) if graded else None
+        on_progress(SamplingProgress(len(graded), len(problems), phase, accuracy))
 
-    def sample_chunk(chunk: _Chunk) -> list[list[Rollout]]:
+    def sample_chunk(request: SampleRequest) -> list[list[Rollout]]:
         report_progress("sampling")
-        sampled = _sample_chunk(sampler, chunk)
+        sampled = sampler.sample(*request)
         report_progress("checking")
         return sampled
 
-    for chunk, groups in zip(chunks, grade_each_batch(model.grade, map(sample_chunk, chunks), config), strict=True):
-        graded.update(zip(chunk.rows, map(shrink, groups), strict=True))
+    chunks = map(sample_chunk, _plan_requests(evaluation, model, problems, seed))
+    for groups in grade_each_batch(model.grade, chunks, config):
+        graded += map(shrink, groups)
     confirm_custom_results()
     report_progress("done")
-    return [graded[row] for row in range(len(problems))]
+    return graded
 
 
 def load_saved_model(
@@ -155,12 +134,11 @@ def load_saved_model(
     """
     rules = EpisodeRules(replace(config, task=model_rules.settings), model_rules.task, model.full_model, max(prompts))
     shared = sampler_config or merge_sampler_configs([config])
-    backend = samplers.load_policy(model, shared, shared.rollout.max_prompt_length)
+    sampler = samplers.load_policy(model, shared, shared.rollout.max_prompt_length)
     state = TrainerState.at_end(config)
     grade = partial(grade_rollouts, task, config=config.task, state=state, tokenizer=rules.tokenizer)
-    batched_prompts = prompts if isinstance(backend, TransformersSampler) else None
     rollout = replace(config.rollout, max_response_length=shared.rollout.max_response_length)
-    return LoadedModel(EpisodeSampler(backend, rules), replace(config, rollout=rollout), grade, None, batched_prompts)
+    return LoadedModel(EpisodeSampler(sampler, rules), replace(config, rollout=rollout), grade)
 
 
 def can_share_sampler(first: TrialConfig, second: TrialConfig) -> bool:
@@ -195,48 +173,11 @@ def _apply_evaluation(evaluation: Evaluation, model: LoadedModel) -> TrialConfig
     return replace(model.config, evaluation=evaluation.apply_to(model.config).evaluation)
 
 
-def _plan_chunks(evaluation: Evaluation, model: LoadedModel, problems: Sequence[Problem], seed: int) -> list[_Chunk]:
-    k, prompts, config = evaluation.sampling.k, model.prompt_lengths, _apply_evaluation(evaluation, model)
-    options, limit = choose_evaluation_options(config), evaluation.sampling.max_response_length
-    config = replace(config, rollout=replace(config.rollout, max_response_length=limit))
-    chunks = []
-    for index, rows in enumerate(_split_into_chunks(len(problems), prompts, k, config)):
-        asked = [problems[row] for row in rows]
-        chunk_seed = derive_seed(seed, "evaluate", 0 if prompts is None else index)
-        per_call = k if prompts is None else _responses_per_call([prompts[row] for row in rows], k, config.rollout)
-        requests = [SampleRequest(asked, k, chunk_seed, options)]
-        if per_call < k:
-            requests = [
-                SampleRequest(asked, min(per_call, k - first), derive_seed(chunk_seed, "part", first), options)
-                for first in range(0, k, per_call)
-            ]
-        chunks.append(_Chunk(rows, requests))
-    return chunks
-
-
-def _split_into_chunks(count: int, prompts: Sequence[int] | None, k: int, config: TrialConfig) -> Iterator[list[int]]:
-    """The row numbers of problems that are sampled together."""
-    if prompts is None:
-        rows = list(range(count))
-        size = problems_per_sampler_call(config, k)
-        for start in range(0, len(rows), size):
-            yield rows[start : start + size]
-        return
-    token_counts = [k * (prompt + config.rollout.max_response_length) for prompt in prompts]
-    yield from map(sorted, pack_by_token_budget(token_counts, config.rollout.max_tokens_in_flight))
-
-
-def _responses_per_call(prompts: Sequence[int], k: int, config: RolloutConfig) -> int:
-    """Responses per problem in one call. Fewer than k if those to a single problem exceed the limit on tokens."""
-    if len(prompts) > 1:
-        return k
-    return max(1, config.max_tokens_in_flight // (prompts[0] + config.max_response_length))
-
-
-def _sample_chunk(sampler: Sampler, chunk: _Chunk) -> list[list[Rollout]]:
-    """The responses of all of the chunk's requests, numbered from the first request on."""
-    sampled, *parts = (sampler.sample(problems, n, seed) for problems, n, seed, _ in chunk.requests)
-    for part in parts:
-        for group, rollouts in zip(sampled, part, strict=True):
-            group.extend([replace(rollout, sample_index=len(group) + rollout.sample_index) for rollout in rollouts])
-    return sampled
+def _plan_requests(
+    evaluation: Evaluation, model: LoadedModel, problems: Sequence[Problem], seed: int
+) -> list[SampleRequest]:
+    """The chunks of problems that are sampled and graded together."""
+    k, config = evaluation.sampling.k, _apply_evaluation(evaluation, model)
+    options, seed = choose_evaluation_options(config), derive_seed(seed, "evaluate", 0)
+    chunks = batched(problems, problems_per_sampler_call(config, k), strict=False)
+    return [SampleRequest(list(chunk), k, seed, options) for chunk in chunks]

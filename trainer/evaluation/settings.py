@@ -5,9 +5,9 @@ from dataclasses import replace
 from typing import Any
 
 from minrl.config import TaskConfig, TrialConfig
-from minrl.config.choices import GeneratorBackend
 from minrl.config.compose import apply_overrides, compose, override_key
 from minrl.config.machine import can_use_vllm
+from minrl.config.sampling import with_cpu_sampler
 from minrl.config.unused_settings import UNUSED_BY_EVALUATE, find_unused_settings, warn_unused_overrides
 from minrl.config.validate import find_sampling_errors, validate_config
 from minrl.core.errors import ConfigError
@@ -55,9 +55,9 @@ def build_evaluation_config(
 def replace_unusable_vllm(config: TrialConfig, overrides: Sequence[str]) -> TrialConfig:
     """Without a GPU, the built-in sampler evaluates a trial that has used vLLM, unless `overrides` name a sampler."""
     names_sampler = not {"rollout", "rollout.backend"}.isdisjoint(map(override_key, overrides))
-    if config.rollout.backend is not GeneratorBackend.vllm or can_use_vllm(config) or names_sampler:
+    if can_use_vllm(config) or names_sampler:
         return config
-    return replace(config, rollout=replace(config.rollout, backend=GeneratorBackend.native, sleep=False))
+    return replace(config, rollout=with_cpu_sampler(config.rollout))
 
 
 def with_evaluation_sampling(

@@ -19,7 +19,7 @@ from minrl.config.device import hide_broken_flash_attn
 from minrl.config.machine import MIN_CAPABILITY_BFLOAT16
 from minrl.core.errors import ConfigError
 from minrl.trainer.models.attention_choice import AttentionKind, choose_attention
-from minrl.trainer.models.config_files import supports_prefix_tree
+from minrl.trainer.models.family import get_family
 from minrl.trainer.models.loading import choose_padded_attention
 from minrl.trainer.models.packing_check import FLASH_ATTENTION, find_packing_obstacle
 from minrl.trainer.models.tree_attention import TREE_ATTENTION
@@ -67,7 +67,7 @@ def configure_attention(model: PreTrainedModel, config: EngineConfig, device: to
 def supports_attention(model: PreTrainedModel, kind: AttentionKind) -> bool:
     """Whether this attention gives the model the results of padded sequences. Logs why a kernel cannot pack them."""
     if kind is AttentionKind.tree:
-        return supports_prefix_tree(model.config.to_dict())
+        return get_family(model.config.to_dict()).shares_prefixes
     if kind.packs and (obstacle := find_packing_obstacle(model, kind)):
         log.info("%s does not pack sequences for %s attention, because %s", type(model).__name__, kind, obstacle)
         return False

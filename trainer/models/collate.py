@@ -45,6 +45,32 @@ class PrefixTreeLayout:
 
 
 @dataclass(frozen=True, slots=True)
+class ResponseGrid:
+    """Where the tokens of B responses are in the padded rows that a loss gets. Elsewhere their values are flat.
+
+    - mask: bool [B, T], true on response tokens, where T is the longest response
+    - places: for each flat value, its index in the flattened mask. Indexing by the mask would make the host wait.
+    """
+
+    lengths: tuple[int, ...]
+    mask: Tensor
+    places: Tensor
+
+    @classmethod
+    def of(cls, rollouts: Sequence[Rollout], device: torch.device) -> ResponseGrid:
+        lengths = tuple(len(rollout.response_ids) for rollout in rollouts)
+        mask = np.arange(max(lengths)) < np.array(lengths)[:, None]
+        return cls(lengths, torch.from_numpy(mask).to(device), torch.from_numpy(np.flatnonzero(mask)).to(device))
+
+    def pad(self, flat: Tensor) -> Tensor:
+        """[B, T], zero outside the mask. A gradient there does not reach `flat`, even if it is NaN."""
+        return flat.new_zeros(self.mask.numel()).index_copy_(0, self.places, flat).view(self.mask.shape)
+
+    def flatten(self, padded: Tensor) -> Tensor:
+        return padded.flatten().index_select(0, self.places)
+
+
+@dataclass(frozen=True, slots=True)
 class TokenBatch:
     """B responses with their prompts, in one of three layouts.
 
@@ -52,17 +78,23 @@ class TokenBatch:
     prompt. Shared: concatenated, with common prefixes only once.
 
     - input_ids: [B, L] prompt, response, padding; [1, N] if packed or shared
-    - mask: bool [B, T], true on response tokens, where T is the longest response
     - targets: [R], the response tokens of all responses in order; if shared, once for equal tokens after equal text
     - positions: [R], for each of them the index of the state that predicts it, in the flattened hidden states
     """
 
     input_ids: Tensor
-    mask: Tensor
+    responses: ResponseGrid
     targets: Tensor
     positions: Tensor
     packing: PackedLayout | None = None
     sharing: PrefixTreeLayout | None = None
+
+    def spread(self, values: Tensor) -> Tensor:
+        """From one value for each of the `targets` to one for each response token."""
+        if self.sharing is None:
+            return values
+        # An embedding, because the gradients of an index are summed in a random order of threads.
+        return torch.nn.functional.embedding(self.sharing.picks, values[:, None])[:, 0]
 
 
 def collate_for_model(model: PreTrainedModel, rollouts: Sequence[Rollout], device: torch.device) -> TokenBatch:
@@ -88,9 +120,9 @@ def collate_prefix_tree(rollouts: Sequence[Rollout], device: torch.device) -> To
         return torch.from_numpy(numbers).to(device)
 
     sharing = PrefixTreeLayout(to_device(tree.depths[None]), build_row_layout(tree, device), to_device(picks))
-    mask = _make_response_mask(rollouts).to(device)
+    grid = ResponseGrid.of(rollouts, device)
     return TokenBatch(
-        to_device(tree.tokens[None]), mask, to_device(tokens[first]), to_device(parent_nodes[first]), sharing=sharing
+        to_device(tree.tokens[None]), grid, to_device(tokens[first]), to_device(parent_nodes[first]), sharing=sharing
     )
 
 
@@ -110,8 +142,8 @@ def collate_rollouts(rollouts: Sequence[Rollout], device: torch.device, packed: 
         packing = PackedLayout(position_ids.to(device), ends.to(device, torch.int32), max(lengths))
     else:
         input_ids = torch.nn.utils.rnn.pad_sequence(sequences, batch_first=True)
-    mask = _make_response_mask(rollouts)
-    return TokenBatch(input_ids.to(device), mask.to(device), targets.to(device), positions.to(device), packing)
+    grid = ResponseGrid.of(rollouts, device)
+    return TokenBatch(input_ids.to(device), grid, targets.to(device), positions.to(device), packing)
 
 
 def find_logit_positions(rollout: Rollout) -> IntArray:
@@ -124,9 +156,3 @@ def find_logit_positions(rollout: Rollout) -> IntArray:
     for insertion in rollout.inserted:
         indices[insertion.at :] += len(insertion.tokens)
     return indices
-
-
-def _make_response_mask(rollouts: Sequence[Rollout]) -> Tensor:
-    """bool [B, T], true on response tokens."""
-    lengths = torch.tensor([len(rollout.response_ids) for rollout in rollouts])
-    return torch.arange(int(lengths.max())) < lengths[:, None]

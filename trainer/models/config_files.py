@@ -28,8 +28,6 @@ NO_EOS_MESSAGE = (
 
 # Parts of class names with a language-model head.
 LM_HEAD_CLASS_MARKERS = ("ForCausalLM", "LMHead", "ForConditionalGeneration")
-# Model types that use the given positions, and pass extra arguments on to attention.
-PREFIX_TREE_MODEL_TYPES = ("llama", "qwen2", "qwen3", "qwen3_moe")
 # Some templates insert today's date (Llama 3.x). Then a trial that runs tomorrow would have other prompts than its
 # baseline. So the date is always this one, which the same templates use if they do not know the date.
 TEMPLATE_DATE = datetime(2024, 7, 26)
@@ -105,17 +103,6 @@ def require_lm_head(folder: Path) -> None:
             f"the model in {folder} is a {' or '.join(class_names)}, which cannot generate text: give one that is "
             "...ForCausalLM in its config.json"
         )
-
-
-def supports_prefix_tree(configuration: Mapping[str, Any]) -> bool:
-    """Whether the model of a config.json can share prompts in a pass. Tree attention would ignore a sliding window."""
-    return configuration.get("model_type") in PREFIX_TREE_MODEL_TYPES and not has_sliding_window(configuration)
-
-
-def has_sliding_window(configuration: Mapping[str, Any]) -> bool:
-    """Whether a layer has sliding-window attention, by the config.json of one of `PREFIX_TREE_MODEL_TYPES`."""
-    layer_types = configuration.get("layer_types")
-    return "sliding_attention" in layer_types if layer_types else bool(configuration.get("use_sliding_window"))
 
 
 def has_recurrent_layers(configuration: Mapping[str, Any]) -> bool:

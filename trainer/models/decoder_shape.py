@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from minrl.config import EngineConfig
-from minrl.trainer.models.config_files import supports_prefix_tree
+from minrl.trainer.models.family import get_family
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +133,7 @@ def parse_decoder_shape(content: Mapping[str, Any]) -> DecoderShape:
         max_positions=int(content["max_position_embeddings"]),
         tied=bool(content.get("tie_word_embeddings", False)),
         qkv_bias=bool(content.get("attention_bias", family == "qwen2")),
-        shares_prompts=supports_prefix_tree(content),
+        shares_prompts=get_family(content).shares_prefixes,
         extra_norm_width=(heads + kv_heads) * head_size if family in ("qwen3", "qwen3_moe") else 0,
     )
 

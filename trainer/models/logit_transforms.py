@@ -1,6 +1,6 @@
 """What a model does to its logits after the head: Gemma limits them, Granite and Cohere scale them.
 
-minrl calls the head itself (`trainer.models.logprobs`), so it must do the same. Otherwise it would silently train
+minrl calls the head itself (`trainer.models.head`), so it must do the same. Otherwise it would silently train
 another distribution than the one that is sampled.
 """
 
@@ -11,9 +11,8 @@ from torch import Tensor, nn
 from transformers import PreTrainedModel
 
 from minrl.core.errors import ConfigError
+from minrl.trainer.models.family import get_family
 
-# Model types that are known to use the head's output as it is.
-PLAIN_LOGIT_MODEL_TYPES = ("llama", "qwen2", "qwen3", "gpt2")
 _ATTRIBUTE = "minrl_after_head"
 
 
@@ -28,6 +27,14 @@ class LogitTransform:
         scaled = output if self.scale == 1 else output * self.scale
         return scaled if self.cap is None else torch.tanh(scaled / self.cap) * self.cap
 
+    def at_temperature(self, temperature: float) -> LogitTransform:
+        """The transform that also divides by `temperature`."""
+        return LogitTransform(self.scale / temperature, None if self.cap is None else self.cap / temperature)
+
+    def slope(self, logits: Tensor) -> Tensor | float:
+        """The derivative of `logits` by the output that they came from."""
+        return self.scale if self.cap is None else self.scale * (1 - (logits / self.cap) ** 2)
+
 
 def get_logit_transform(head: nn.Module) -> LogitTransform:
     """What `detect_logit_transform` has found for the model with this head."""
@@ -41,7 +48,7 @@ def detect_logit_transform(model: PreTrainedModel) -> None:
 
     It takes one pass, in which the head returns known values. Raises `ConfigError` for anything but a scale and a cap.
     """
-    if model.config.model_type in PLAIN_LOGIT_MODEL_TYPES:
+    if get_family(model.config.to_dict()).has_plain_logits:
         return
     head = model.get_output_embeddings()
     tokens = torch.zeros(1, 2, dtype=torch.long, device=model.device)

@@ -13,7 +13,6 @@ from minrl.config import TrialConfig
 from minrl.config.choices import Attention
 from minrl.core.values import join_truncated
 from minrl.trainer.models.attention import require_flash_support
-from minrl.trainer.models.fused_kernels import enable_fused_kernels
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 from minrl.trainer.models.loading import (
     ModelInventory,
@@ -39,8 +38,6 @@ def check_pretrained_model(folder: Path, config: TrialConfig, is_download: bool 
     notes += _describe_unused_tensors(inventory.unused, folder, type(model).__name__)
     if config.engine.gradient_checkpointing:
         enable_gradient_checkpointing(model)
-    if config.engine.fused:
-        enable_fused_kernels(model)
     if config.engine.attention is Attention.flash:
         require_flash_support(model)
     notes += _describe_frozen_weights(model, bool(config.model.lora_rank))

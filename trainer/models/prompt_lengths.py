@@ -9,7 +9,6 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from minrl.config import RolloutConfig, TrialConfig, every_rank_samples
-from minrl.config.choices import GeneratorBackend
 from minrl.config.evaluation import count_greedy_responses
 from minrl.config.sampling import longest_response_limit, problems_per_sampler_call
 from minrl.core.errors import ConfigError
@@ -56,6 +55,9 @@ class LengthLimits:
     def raised_to(self, response: int | None) -> LengthLimits:
         """The limits for an evaluation whose responses may have so many tokens, if that is more than in training."""
         return replace(self, response=max(self.response, response or 0))
+
+    def with_response(self, response: int | None) -> LengthLimits:
+        return self if response is None else replace(self, response=response)
 
     def response_limit(self, prompt_tokens: int) -> int:
         """The most tokens of a response. A long held-out prompt gets the positions that remain."""
@@ -106,11 +108,9 @@ def peak_tokens_in_flight(config: TrialConfig, prompt_tokens: int) -> int:
     """The most tokens that one rank's sampler ever holds, with prompts of `prompt_tokens` and the longest responses.
 
     `rollout.max_tokens_in_flight` limits them, but a step or an evaluation may not have as many. Example: 8 problems
-    with 4 responses of at most 64 tokens and prompts of 16 tokens have 8 * 4 * 80. The limit can be exceeded:
-    ``generate`` always samples all n responses to a problem together, and the other samplers at least one response.
+    with 4 responses of at most 64 tokens and prompts of 16 tokens have 8 * 4 * 80. A single response may exceed it.
     """
     rollout, evaluation = config.rollout, config.evaluation
-    can_split_groups = rollout.backend is not GeneratorBackend.transformers
     ranks = config.engine.ranks if every_rank_samples(config) else 1
     final_problems = problems_per_sampler_call(config, evaluation.final_k or 1)
     final_problems = min(final_problems, evaluation.final_problems or final_problems)
@@ -118,7 +118,7 @@ def peak_tokens_in_flight(config: TrialConfig, prompt_tokens: int) -> int:
 
     def tokens_in_flight(problems: int, n: int, response_tokens: int) -> int:
         length = prompt_tokens + response_tokens
-        bound = max(rollout.max_tokens_in_flight, length if can_split_groups else n * length)
+        bound = max(rollout.max_tokens_in_flight, length)
         return min(bound, math.ceil(problems / ranks) * n * length)
 
     return max(

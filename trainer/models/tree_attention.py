@@ -8,7 +8,7 @@ kernels process a block directly, with causal attention and no mask.
 Rows repeat the work for common tokens. So on a CPU, a small tree with much in common is attended to directly, with a
 mask of each node's ancestors.
 
-`set_attn_implementation(ROWS)` makes a model use this. Called without `rows=...`, it is plain sdpa.
+`set_attn_implementation(TREE_ATTENTION)` makes a model use this. Called without `rows=...`, it is plain sdpa.
 """
 
 from dataclasses import dataclass

@@ -9,7 +9,7 @@ from torch import Tensor, nn
 from transformers import PreTrainedModel
 
 from minrl.trainer.models.collate import TokenBatch
-from minrl.trainer.models.logprobs import response_hidden_states, scatter_to_padded_rows
+from minrl.trainer.models.logprobs import response_hidden_states
 
 
 class Critic(nn.Module):
@@ -22,9 +22,9 @@ class Critic(nn.Module):
         nn.init.zeros_(self.head.weight)
         nn.init.zeros_(self.head.bias)
 
-    def forward(self, batch: TokenBatch) -> Tensor:
-        """The value before each response token: float32 [B, T], zero outside `batch.mask`."""
+    def forward(self, batch: TokenBatch) -> tuple[Tensor]:
+        """The value before each response token: float32, one response after the other."""
         states = response_hidden_states(self.backbone, batch)
         with torch.autocast(states.device.type, enabled=False):  # values differ by less than bfloat16 can represent
             values = self.head(states.float()).squeeze(-1)
-        return scatter_to_padded_rows([values], batch)
+        return (batch.spread(values),)

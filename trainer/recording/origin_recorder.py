@@ -8,10 +8,11 @@ from functools import cache, partial
 from pathlib import Path
 
 from minrl.config import ModelConfig, TrialConfig
-from minrl.config.choices import EngineBackend, GeneratorBackend
+from minrl.config.choices import EngineBackend
 from minrl.config.compose import flatten_config
 from minrl.config.hub import find_cached_model_commit
 from minrl.config.machine import find_local_model_folder
+from minrl.config.sampler_traits import SAMPLER_TRAITS
 from minrl.core.file_versions import (
     CODE_SUFFIXES,
     VERSION_DIGITS,
@@ -58,8 +59,9 @@ from minrl.trainer.recording.variables import Variables
 
 MAX_VERSIONS = 3  # of one file in a trial. A file that changes more often is probably written by a subprocess
 _COMMON_LIBRARIES = ("torch", "transformers", "peft", "flash-attn", "math-verify", "reasoning-gym", "verifiers")
-_VLLM, _DEEPSPEED, _OTHER_TRAINERS = ("vllm",), ("deepspeed",), ("trl", "verl", "openrlhf", "sglang")
-LIBRARIES = (*_COMMON_LIBRARIES, *_VLLM, *_DEEPSPEED, *_OTHER_TRAINERS)
+_SAMPLERS = tuple(name for traits in SAMPLER_TRAITS.values() for name in traits.libraries)
+_DEEPSPEED, _OTHER_TRAINERS = ("deepspeed",), ("trl", "verl", "openrlhf", "sglang")
+LIBRARIES = (*_COMMON_LIBRARIES, *_SAMPLERS, *_DEEPSPEED, *_OTHER_TRAINERS)
 
 
 def get_code_folder() -> Path:
@@ -71,7 +73,7 @@ def describe_setup_versions(config: TrialConfig, root: Path) -> dict[str, str]:
     """The versions of the libraries, data and given models with which minrl's trainer would start here."""
     packages = [
         *_COMMON_LIBRARIES,
-        *(_VLLM if config.rollout.backend is GeneratorBackend.vllm else ()),
+        *config.rollout.traits.libraries,
         *(_DEEPSPEED if config.engine.backend is EngineBackend.deepspeed else ()),
     ]
     versions = {package: find_package_version(package) for package in packages}

@@ -1,52 +1,24 @@
-"""Samplers: built-in, transformers and vLLM.
+"""Sampling: `sampler.Sampler` turns problems into requests for tokens, and a `backend.Backend` samples these.
 
-A sampler samples responses from the policy at `rollout.temperature`, without top-p or top-k. A response ends with one
-of the model's EOS tokens (`trainer.models.eos_tokens`), or at the maximum length. Evaluations may sample
-differently.
+Responses come from the policy at `rollout.temperature`, without top-p or top-k. A response ends with one of the
+model's EOS tokens (`trainer.models.eos_tokens`), or at the maximum length. Evaluations may sample differently.
 
-Except for rounding, a response does not depend on others in its batch. With vLLM, each has its own seed.
+Each response has its own seed. So other responses in its batch change it only by rounding.
 """
 
-from __future__ import annotations
-
-from collections.abc import Iterable, Iterator, Sequence
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, NamedTuple, Protocol, runtime_checkable
+from typing import NamedTuple
 
 from minrl.config.sampling import SamplingOptions
 from minrl.core.rollout import Problem, Rollout
 
-if TYPE_CHECKING:
-    from torch import Tensor
-
-
-class Sampler(Protocol):
-    """Everything that an evaluation needs from a sampler."""
-
-    def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
-        """n responses to each problem, in the problems' order. Equal weights and seeds give equal responses.
-
-        Raises `ConfigError` for a problem whose prompt is too long for the model, or does not fit its chat template.
-        """
-
-
-class TrainingSampler(Sampler, Protocol):
-    """What the training loop needs from a sampler."""
-
-    def sample(
-        self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
-    ) -> list[list[Rollout]]:
-        """Like `Sampler.sample`. `sampling` replaces that of training."""
-
-    def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
-        """Copies the policy's weights. Called before the first samples of a process and after every update."""
-
-    def close(self) -> None:
-        """Releases what the sampler holds. Called once at the end of a trial, because the process may run others."""
+type SampledGroups = list[list[Rollout]]  # the responses to each problem of a request
 
 
 class SampleRequest(NamedTuple):
-    """The arguments of one call of `TrainingSampler.sample`."""
+    """The arguments of one call of `RolloutSource.sample`."""
 
     problems: Sequence[Problem]
     n: int
@@ -54,45 +26,38 @@ class SampleRequest(NamedTuple):
     sampling: SamplingOptions | None = None
 
 
-type SampledGroups = list[list[Rollout]]  # the responses to each problem of a request
+class RolloutSource(ABC):
+    """Where steps and evaluations get their responses: a `Sampler`, or something that asks one."""
 
+    @abstractmethod
+    def sample(
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
+    ) -> SampledGroups:
+        """n responses to each problem, in the problems' order. Equal weights and seeds give equal responses.
 
-@runtime_checkable
-class BatchingSampler(Protocol):
-    """A sampler that can put several requests into the same batches."""
+        `sampling` replaces that of training. Raises `ConfigError` for a problem whose prompt is too long for the
+        model, or does not fit its chat template.
+        """
 
     def sample_together(self, requests: Sequence[SampleRequest]) -> list[SampledGroups]:
-        """What `sample` returns for each request, except for rounding. They must agree in `SamplingOptions.stops`."""
+        """What `sample` returns for each request. A `Sampler` puts them into the same batches."""
+        return [self.sample(*request) for request in requests]
 
+    def keep_awake(self, is_kept: bool) -> None:  # noqa: B027
+        """Keeps the weights and the prefix cache between calls, until it is called with False."""
 
-def sample_together(sampler: TrainingSampler, requests: Sequence[SampleRequest]) -> list[SampledGroups]:
-    """The responses for each request. They share their batches if the sampler supports that."""
-    if len(requests) > 1 and isinstance(sampler, BatchingSampler):
-        return sampler.sample_together(requests)
-    return [sampler.sample(*request) for request in requests]
-
-
-@runtime_checkable
-class SleepingSampler(Protocol):
-    """A sampler that discards its prefix cache, and perhaps its weights, between two calls of `sample`."""
-
-    def keep_awake(self, is_kept: bool) -> None:
-        """Keeps the prefix cache and the weights until it is called with False."""
-
-
-def set_keep_awake(sampler: TrainingSampler, is_kept: bool) -> None:
-    if isinstance(sampler, SleepingSampler):
-        sampler.keep_awake(is_kept)
+    def close(self) -> None:  # noqa: B027
+        """Releases what it owns. Called at the end of a trial, because the process may run others."""
 
 
 @contextmanager
-def keep_sampler_awake(sampler: TrainingSampler) -> Iterator[None]:
-    """Keeps a sampler's weights and prefix cache during the block, in which the policy must not change."""
-    set_keep_awake(sampler, True)
+def keep_sampler_awake(sampler: RolloutSource) -> Iterator[None]:
+    """Keeps a sampler's weights and prefix cache during the block."""
+    sampler.keep_awake(True)
     try:
         yield
     except BaseException:
         with suppress(Exception):  # the sampler itself may have failed, and that is the error to report
-            set_keep_awake(sampler, False)
+            sampler.keep_awake(False)
         raise
-    set_keep_awake(sampler, False)
+    sampler.keep_awake(False)

@@ -1,14 +1,11 @@
-"""Samples on all ranks of a trial. Each rank takes its share of the problems, with its own copy of the policy."""
+"""Samples on all ranks of a trial. Each rank has its own `Sampler`, which follows that rank's part of the engine."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-
-from torch import Tensor
+from collections.abc import Sequence
 
 from minrl.config.sampling import SamplingOptions
-from minrl.core.rollout import Continuation, Problem, Rollout
+from minrl.core.rollout import Continuation, Problem
 from minrl.trainer.engines.distributed.controller import RankController
-from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
-from minrl.trainer.sampling import SampledGroups, SampleRequest, TrainingSampler, sample_together, set_keep_awake
+from minrl.trainer.sampling import RolloutSource, SampledGroups, SampleRequest
 
 
 def assign_ranks(problems: Sequence[Problem], ranks: int) -> list[int]:
@@ -19,72 +16,36 @@ def assign_ranks(problems: Sequence[Problem], ranks: int) -> list[int]:
     ]
 
 
+def select_share(request: SampleRequest, rank: int, ranks: int) -> SampleRequest:
+    assigned = zip(request.problems, assign_ranks(request.problems, ranks), strict=True)
+    return request._replace(problems=[problem for problem, owner in assigned if owner == rank])
+
+
 def _merge_shares(problems: Sequence[Problem], shares: Sequence[SampledGroups]) -> SampledGroups:
     """The groups of all ranks, in the order of the problems."""
     groups = [iter(share) for share in shares]
     return [next(groups[rank]) for rank in assign_ranks(problems, len(shares))]
 
 
-class RankSampler:
-    """Samples one rank's share of the problems.
+class DistributedSampler(RolloutSource):
+    """Samples on all ranks, at rank 0's command."""
 
-    `weights` returns the policy's weights, in a collective of all ranks if they are sharded.
-    """
-
-    def __init__(
-        self, sampler: TrainingSampler, weights: Callable[[], Iterator[tuple[str, Tensor]]], world: TrialProcessGroup
-    ) -> None:
-        self._sampler = sampler
-        self._weights = weights
-        self._rank, self._ranks = world.rank, world.ranks
-
-    def sample(
-        self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None
-    ) -> list[list[Rollout]]:
-        """The responses for this rank's share of the problems."""
-        return self._sampler.sample(self._select_share(problems), n, seed, sampling)
-
-    def sample_together(self, requests: Sequence[SampleRequest]) -> list[SampledGroups]:
-        shares = [request._replace(problems=self._select_share(request.problems)) for request in requests]
-        return sample_together(self._sampler, shares)
-
-    def _select_share(self, problems: Sequence[Problem]) -> list[Problem]:
-        ranks = assign_ranks(problems, self._ranks)
-        return [problem for problem, rank in zip(problems, ranks, strict=True) if rank == self._rank]
-
-    def keep_awake(self, is_kept: bool) -> None:
-        set_keep_awake(self._sampler, is_kept)
-
-    def load_weights(self) -> None:
-        self._sampler.load_weights(self._weights())
-
-    def close(self) -> None:
-        self._sampler.close()
-
-
-class DistributedSampler:
-    """Samples on all ranks, at rank 0's command. `local` is rank 0's part, which is closed after the others."""
-
-    def __init__(self, controller: RankController, local: RankSampler) -> None:
+    def __init__(self, controller: RankController) -> None:
         self._controller = controller
-        self._local = local
+        self._local: RolloutSource = controller.served.sampler
 
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
-    ) -> list[list[Rollout]]:
-        return _merge_shares(problems, self._controller.call("sampler.sample", list(problems), n, seed, sampling))
+    ) -> SampledGroups:
+        return self.sample_together([SampleRequest(list(problems), n, seed, sampling)])[0]
 
     def sample_together(self, requests: Sequence[SampleRequest]) -> list[SampledGroups]:
-        by_rank = self._controller.call("sampler.sample_together", list(requests))
+        by_rank = self._controller.call("sample_share", list(requests))
         return [_merge_shares(request.problems, shares) for request, *shares in zip(requests, *by_rank, strict=True)]
 
     def keep_awake(self, is_kept: bool) -> None:
         self._controller.call("sampler.keep_awake", is_kept)
 
-    def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
-        """Makes each rank copy the weights of its own engine. `weights`, those of rank 0, are not read."""
-        self._controller.call("sampler.load_weights")
-
     def close(self) -> None:
-        """Closes rank 0's part. Call it after closing the engine, which ends the other ranks."""
+        """Closes rank 0's sampler. Call it after closing the engine, which ends the other ranks."""
         self._local.close()

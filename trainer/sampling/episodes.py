@@ -8,35 +8,31 @@ Turns belong to the task, and not to the step function, because evaluations must
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from minrl.config.sampling import SamplingOptions
 from minrl.core.rollout import Continuation, Problem, Rollout
 from minrl.core.seeds import derive_seed
 from minrl.trainer.custom_code.stop_signals import track_custom_results
 from minrl.trainer.models.prompt_lengths import encode_prompts_within_limit
-from minrl.trainer.sampling import TrainingSampler, keep_sampler_awake
+from minrl.trainer.sampling import RolloutSource, keep_sampler_awake
 from minrl.trainer.sampling.multi_turn.context import EpisodeContext, reply_to_last_turns, start_episodes
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
-
-if TYPE_CHECKING:
-    from torch import Tensor
 
 SharedContext = tuple[int, Sequence[EpisodeContext]]  # the index of a problem, and episodes of it with equal tokens
 
 
 @dataclass(frozen=True)
-class EpisodeSampler:
-    """A `TrainingSampler` whose responses are whole episodes. Plain single-turn problems go to `sampler` unchanged.
+class EpisodeSampler(RolloutSource):
+    """Its responses are whole episodes. Plain single-turn problems go to `sampler` unchanged.
 
     Attributes:
         limit: Replaces `rollout.max_response_length`, for evaluations.
         max_turns: Replaces `task.max_turns`, for evaluations.
     """
 
-    sampler: TrainingSampler
+    sampler: RolloutSource
     rules: EpisodeRules
     limit: int | None = None
     max_turns: int | None = None
@@ -48,7 +44,7 @@ class EpisodeSampler:
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
     ) -> list[list[Rollout]]:
-        """Like `TrainingSampler.sample`. The episodes stay open until `trainer.rewards.grading` has graded them."""
+        """Like `RolloutSource.sample`. The episodes stay open until `trainer.rewards.grading` has graded them."""
         if not problems or not self.needs_episodes(problems):
             return self.sampler.sample(problems, n, seed, sampling)
         prompts = encode_prompts_within_limit(self.rules.tokenizer, self.rules.length_limits, problems)
@@ -66,9 +62,6 @@ class EpisodeSampler:
                 self._sample_turn(unfinished, derive_seed(seed, "turn", turn_number), sampling)
                 turn_number += 1
             return [[context.to_rollout() for context in group] for group in groups]
-
-    def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
-        self.sampler.load_weights(weights)
 
     def close(self) -> None:
         self.sampler.close()

@@ -8,20 +8,18 @@ import logging
 from collections import deque
 from collections.abc import Iterable, Sequence
 
-from torch import Tensor
-
 from minrl.config.sampling import SamplingOptions
 from minrl.core.errors import ConfigError, RankDiedError
 from minrl.core.rollout import Problem
-from minrl.trainer.sampling import SampledGroups, SampleRequest, TrainingSampler, sample_together
+from minrl.trainer.sampling import RolloutSource, SampledGroups, SampleRequest
 
 log = logging.getLogger(__name__)
 
 
-class SharedBatches:
-    """A `TrainingSampler` that samples expected requests ahead, with at most `max_waiting` responses in all."""
+class SharedBatches(RolloutSource):
+    """Samples expected requests ahead, with at most `max_waiting` responses in all."""
 
-    def __init__(self, sampler: TrainingSampler, max_waiting: int) -> None:
+    def __init__(self, sampler: RolloutSource, max_waiting: int) -> None:
         self._sampler = sampler
         self._max_waiting = max_waiting
         self._queues: list[deque[SampleRequest]] = []
@@ -40,7 +38,7 @@ class SharedBatches:
                 return self._waiting.pop(index)[1]
         others = self._take_later_requests(request)
         try:
-            groups, *ahead = sample_together(self._sampler, [request, *others])
+            groups, *ahead = self._sampler.sample_together([request, *others])
         except (ConfigError, MemoryError, RuntimeError) as error:
             if isinstance(error, RankDiedError) or all(other.problems == problems for other in others):
                 raise
@@ -50,13 +48,6 @@ class SharedBatches:
             self._waiting += zip(others, ahead, strict=True)
             return groups
         return self._sampler.sample(*request)  # outside the handler, whose traceback holds the failed batch's memory
-
-    def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
-        self._waiting.clear()
-        self._sampler.load_weights(weights)
-
-    def close(self) -> None:
-        """The sampler belongs to the caller."""
 
     def _take_later_requests(self, request: SampleRequest) -> list[SampleRequest]:
         """The next request of each later evaluation that has the same limit on the length of responses.

@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from importlib.metadata import version
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import torch
 from torch import Tensor
@@ -24,30 +24,17 @@ from minrl.core.files import write_atomically
 from minrl.core.locks import hold_file_lock
 from minrl.core.values import join_truncated
 from minrl.trainer.models.adapter_weights import LoraAdapter, NamedWeights, pair_with_adapters
-from minrl.trainer.sampling.multi_turn.stopping import StopCheck
+from minrl.trainer.models.family import get_family
+from minrl.trainer.sampling.backend import SampledTokens, TokenRequest
 from minrl.trainer.sampling.vllm_isolation import VllmIsolation, import_vllm_class
 from minrl.trainer.sampling.vllm_settings import EngineSettings
 from minrl.trainer.sampling.vllm_stopping import generate_until_stop
-from minrl.trainer.sampling.vllm_weights import CHECKED_MODEL_TYPES, WeightFingerprint, release_weights
+from minrl.trainer.sampling.vllm_weights import WeightFingerprint, release_weights
 
 log = logging.getLogger(__name__)
 
 SLEEP_TAGS = ("weights", "kv_cache")  # what sleep mode removes from the GPU, by the names for wake_up
 UNCOMPILED_OPTIONS = ("gpu_memory_utilization", "kv_cache_memory_bytes", "logprobs_mode", "model_loader_extra_config")
-
-
-class TokenRequest(NamedTuple):
-    """One response to sample. params: arguments of vLLM's `SamplingParams`. stop_check: for stop strings."""
-
-    prompt: Sequence[int]
-    params: Mapping[str, Any]
-    stop_check: StopCheck | None = None
-
-
-class SampledTokens(NamedTuple):
-    tokens: tuple[int, ...]
-    logprobs: tuple[float, ...] | None
-    finish_reason: str
 
 
 class VllmEngine:
@@ -56,6 +43,7 @@ class VllmEngine:
     Raises `ConfigError` if vLLM cannot run the model. `close` ends the engine, and then the process can start another.
 
     Attributes:
+        has_weights: It has not discarded them since it last got them.
         has_failed: A call has raised an error, so that requests or parts of weights may be left in the engine.
     """
 
@@ -63,7 +51,7 @@ class VllmEngine:
         self.settings = settings
         self.has_failed = False
         self._isolation = VllmIsolation()
-        self._has_weights = True
+        self.has_weights = True
         self._asleep: set[str] = set()
         self._adaptable: set[str] = set()  # names of weights
         started_at = time.perf_counter()
@@ -88,7 +76,7 @@ class VllmEngine:
 
     def generate(self, requests: Sequence[TokenRequest], keeps_cache: bool = False) -> list[SampledTokens]:
         """keeps_cache: the prefixes of the last call stay. They would change the last bits of a resumed trial."""
-        if not self._has_weights:
+        if not self.has_weights:
             raise SyncError("vLLM has discarded its weights, and was not given them again")
         with self._use_vllm():
             from vllm import SamplingParams
@@ -97,7 +85,8 @@ class VllmEngine:
             if not keeps_cache:
                 self._llm.reset_prefix_cache()
             inputs = [{"prompt_token_ids": list(request.prompt)} for request in requests]
-            params = [SamplingParams(**request.params, detokenize=False, flat_logprobs=True) for request in requests]
+            vocab_size = self._llm.model_config.get_vocab_size()
+            params = [SamplingParams(**_list_params(request, vocab_size)) for request in requests]
             if any(request.stop_check for request in requests):
                 outputs = generate_until_stop(self._llm, inputs, params, [request.stop_check for request in requests])
             else:
@@ -122,7 +111,7 @@ class VllmEngine:
             )
             self._llm.finish_weight_update()
             differing = []
-            if self._llm.model_config.hf_config.model_type in CHECKED_MODEL_TYPES:
+            if get_family(self._llm.model_config.hf_config.to_dict()).keeps_weights_in_vllm:
                 differing += self._llm.apply_model(fingerprint.find_mismatched_weights)[0]
             if self._adaptable:
                 self._llm.apply_model(partial(set_adapters, adapters=adapters))
@@ -132,11 +121,11 @@ class VllmEngine:
                 raise SyncError(
                     f"after a copy, vLLM has other weights than the trained policy: {join_truncated(differing, 3)}"
                 )
-        self._has_weights = True
+        self.has_weights = True
 
     def forget_weights(self) -> None:
         """Makes sure that the next user of this engine gives it weights before it samples."""
-        self._has_weights = False
+        self.has_weights = False
 
     def sleep(self) -> None:
         """Frees the memory of the cache and the weights. The next call that needs a part wakes it up."""
@@ -192,11 +181,26 @@ class VllmEngine:
                 self._asleep.discard(part)
 
 
+def _list_params(request: TokenRequest, vocab_size: int) -> dict[str, Any]:
+    return {
+        "temperature": request.sampling.temperature,
+        "top_p": request.sampling.top_p,
+        "top_k": 0,
+        "max_tokens": request.limit,
+        "stop_token_ids": [token for token in sorted(request.stop_tokens) if token < vocab_size],
+        "ignore_eos": True,  # the request has all stop tokens
+        "seed": request.seed,
+        "logprobs": 0 if request.needs_logprobs else None,  # 0 is only that of the sampled token
+        "detokenize": False,
+        "flat_logprobs": True,
+    }
+
+
 def _read_output(output: Any) -> SampledTokens:
     tokens = tuple(output.token_ids)
     logprobs = None if output.logprobs is None else tuple(output.logprobs.logprobs[:])
     assert logprobs is None or len(logprobs) == len(tokens)
-    return SampledTokens(tokens, logprobs, output.finish_reason)
+    return SampledTokens(tokens, logprobs, output.finish_reason == "stop")
 
 
 def _write_architecture(architecture: str) -> Path:

@@ -5,12 +5,12 @@ in bfloat16. There, rounding differs as much as a policy that is a hundred steps
 """
 
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import compress
 from typing import Any
 
 import torch
 from torch import Tensor
 
-CHECKED_MODEL_TYPES = ("llama", "qwen2", "qwen3")  # vLLM keeps their names and values, and only joins some matrices
 NUM_COLUMNS = 4
 
 
@@ -30,7 +30,7 @@ class WeightFingerprint:
     def find_mismatched_weights(self, model: Any) -> list[str]:
         """The weights of vLLM's `model` that have other values than those noted, or were not among them."""
         packed_modules = getattr(model, "packed_modules_mapping", {})
-        names = []
+        names, differs = [], dict[str, Tensor]()
         for name, parameter in model.named_parameters(remove_duplicate=False):
             if not name.endswith((".weight", ".bias")):  # vLLM's own, such as the scales of its cache
                 continue
@@ -39,10 +39,12 @@ class WeightFingerprint:
                 names.append(name)
                 continue
             expected = torch.cat([self._values[source] for source in sources])
-            actual = _first_columns(parameter)
-            if not torch.equal(actual[: len(expected)].cpu(), expected.cpu()):  # vLLM pads the vocabulary
+            actual = _first_columns(parameter)[: len(expected)]  # vLLM pads the vocabulary
+            if actual.shape == expected.shape:
+                differs[name] = (actual != expected.to(actual.device)).any()
+            else:
                 names.append(name)
-        return names
+        return names + list(compress(differs, torch.stack(list(differs.values())).tolist() if differs else ()))
 
 
 def _first_columns(weight: Tensor) -> Tensor:

@@ -12,7 +12,7 @@ from typing import cast
 from torch import Tensor
 
 from minrl.config import AlgorithmConfig, TrialConfig, dynamic_sampling
-from minrl.config.choices import Baseline, GeneratorBackend, Rejected
+from minrl.config.choices import Baseline, Rejected
 from minrl.config.required_passes import (
     MIN_SCORED_RESPONSES,
     count_scored_problems,
@@ -59,7 +59,6 @@ class RolloutCollector:
 
     Attributes:
         measurable: For each call, the samples that metrics may cover: unchanged training problems, from one policy.
-        is_sampler_stale: Whether the sampler lacks the newest update.
         scores_partially: Responses get only the scores that metrics need. `Step.update` adds those for the loss.
     """
 
@@ -77,7 +76,7 @@ class RolloutCollector:
         self.saved_groups = SavedGroups(components.order.batch(number), components.config.trainer.record_groups)
         self.scores_partially = uses_partial_scoring(components.config)
         self.tokens = self.responses = 0
-        self.has_batch = self.is_sampler_stale = self.has_updated = False
+        self.has_batch = self.has_updated = False
         self.measurable: list[MeasuredSamples] = []
         self.metrics: dict[str, float] = {}
 
@@ -194,18 +193,15 @@ class RolloutCollector:
         self, problems: Sequence[Problem], sizes: Sequence[int], seed: int, sampling: SamplingOptions | None
     ) -> list[Group]:
         """Samples and grades a group for each problem. The engine does not score them yet."""
-        if self.is_sampler_stale:
-            self.sync_sampler_weights()
         sampled: dict[int, list[Rollout]] = {}
         distinct = _number_repeated_problems(problems)
         sampling = sampling or self._sampling_with_few_logprobs()
-        sampling_args = () if sampling is None else (sampling,)
         with self._time_sampling():
             for call_index, n in enumerate(dict.fromkeys(sizes)):  # a sampler takes one size at a time
                 indices = [index for index, size in enumerate(sizes) if size == n]
                 call_seed = derive_seed(seed, n) if call_index else seed
                 new_groups = self._components.sampler.sample(
-                    [distinct[index] for index in indices], n, call_seed, *sampling_args
+                    [distinct[index] for index in indices], n, call_seed, sampling
                 )
                 sampled |= zip(indices, new_groups, strict=True)
         groups = [sampled[index] for index in range(len(problems))]
@@ -229,11 +225,7 @@ class RolloutCollector:
     def _sampling_with_few_logprobs(self) -> SamplingOptions | None:
         """Asks vLLM for only a few log-probabilities if just the sync check reads them. All would take seconds."""
         config = self._config
-        if (
-            not self.scores_partially
-            or config.rollout.backend is not GeneratorBackend.vllm
-            or config.algorithm.tis_clip
-        ):
+        if not self.scores_partially or not config.rollout.traits.has_slow_logprobs or config.algorithm.tis_clip:
             return None
         problems, setting = self._components.order.batch(self.number), config.rollout.score_problems
         if count_scored_responses(setting, len(problems), len(problems) * config.rollout.n) > len(problems):
@@ -266,12 +258,6 @@ class RolloutCollector:
             groups, scoring_seconds = grade_during(grade, score_batch, self._config)
         self.timer.move_seconds(scoring_seconds, source="verify", target="score")
         return groups
-
-    def sync_sampler_weights(self) -> None:
-        """Gives the sampler the policy's weights."""
-        with self.timer("update"):
-            self._components.sampler.load_weights(self._components.engine.weights())
-        self.is_sampler_stale = False
 
     # --- scoring ------------------------------------------------------------------------------------------------------
 

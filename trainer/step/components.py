@@ -14,7 +14,7 @@ from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.engines import Engine
 from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.rewards.grading import TrainerState, grade_rollouts
-from minrl.trainer.sampling import TrainingSampler
+from minrl.trainer.sampling import RolloutSource
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from minrl.trainer.step.effect_tracking import EffectTracker
 
@@ -26,7 +26,7 @@ class TrialComponents:
     config: TrialConfig
     task: Task
     order: ProblemOrder
-    sampler: TrainingSampler
+    sampler: RolloutSource
     engine: Engine
     ahead: dict[int, Any] = field(default_factory=dict)  # samples that `trainer.loop` has drawn ahead, by step
     dtype: torch.dtype = torch.float32  # in which the sampler and the engine compute

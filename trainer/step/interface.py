@@ -438,7 +438,7 @@ class Step:
         )
         trained = (sample.rollout for mini_batch in batches for sample in mini_batch.samples)
         if algorithm.tis_clip is not None and any(rollout.logprobs is None for rollout in trained):
-            raise ConfigError("tis_clip needs a sampler that returns log-probabilities: set rollout=native or vllm")
+            raise ConfigError("tis_clip needs the sampler's log-probabilities, and a trained response has none")
         scores = self._collector.collect_scores(responses, algorithm)
         self._collector.saved_groups.add(groups)
         return list(map(self._tracker.move_resampled_last, batches)), scores

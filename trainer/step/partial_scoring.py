@@ -34,12 +34,12 @@ def score_metric_rows(engine: Engine, rollouts: Sequence[Rollout], rows: Sequenc
     from_sampler = set(range(len(rollouts))) - set(rows)
     if rows:
         scored = engine.score([rollouts[row] for row in rows])
-        from_sampler |= {rows[index] for index in scored.told}
+        from_sampler |= {rows[index] for index in scored.from_sampler}
         for index, row in enumerate(rows):
             logprobs[row] = scored.logprobs[index]
             entropies[row] = scored.entropies[index]
             references[row] = scored.ref_logprobs[index]
-    return Scores(logprobs, entropies, references, told=frozenset(from_sampler))
+    return Scores(logprobs, entropies, references, from_sampler=frozenset(from_sampler))
 
 
 def add_policy_scores(engine: Engine, rollouts: Sequence[Rollout], scores: Scores) -> Scores:
@@ -51,7 +51,7 @@ def add_policy_scores(engine: Engine, rollouts: Sequence[Rollout], scores: Score
     logprobs, entropies = list(scores.logprobs), list(scores.entropies)
     for index, row in enumerate(rows):
         logprobs[row], entropies[row] = added.logprobs[index], added.entropies[index]
-    return replace(scores, logprobs=logprobs, entropies=entropies, told=scores.told - set(rows))
+    return replace(scores, logprobs=logprobs, entropies=entropies, from_sampler=scores.from_sampler - set(rows))
 
 
 def add_references_for_metrics(

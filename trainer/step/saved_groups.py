@@ -10,6 +10,7 @@ from transformers import PreTrainedTokenizerBase
 from minrl.core.rollout import Problem, Rollout, Verdict
 from minrl.records.samples import GroupRow, earlier_messages_json
 from minrl.trainer.algorithm.mini_batches import TrainingSample
+from minrl.trainer.engines.token_weights import TokenWeights
 from minrl.trainer.models.token_texts import decode_each_token
 from minrl.trainer.sampling.multi_turn.metrics import turns_to_json
 from minrl.trainer.step.response import Response, require_finite_float
@@ -25,6 +26,7 @@ class _FollowedResponse:
     parts: Mapping[str, float]
     reward: float
     weights: npt.NDArray[np.float32] | None = None
+    ratios: npt.NDArray[np.float32] | None = None  # in the last of them
 
 
 class SavedGroups:
@@ -54,10 +56,11 @@ class SavedGroups:
     def is_right(self, rollout: Rollout) -> bool:
         return self._responses[id(rollout.response_ids)].verdict is Verdict.correct
 
-    def add_weights(self, rollout: Rollout, weights: npt.NDArray[np.float32]) -> None:
-        """Adds the weights of its tokens in one update."""
+    def add_weights(self, rollout: Rollout, weights: TokenWeights, has_ratios: bool) -> None:
+        """Adds the weights of its tokens in one update. has_ratios: the old log-probabilities were known."""
         response = self._responses[id(rollout.response_ids)]
-        response.weights = weights if response.weights is None else response.weights + weights
+        response.weights = weights.values if response.weights is None else response.weights + weights.values
+        response.ratios = weights.ratios if has_ratios else None
 
     def build_rows(
         self, step: int, trained: Mapping[int, TrainingSample], tokenizer: PreTrainedTokenizerBase | None
@@ -110,6 +113,7 @@ def _build_row(
         token_weights=(0.0,) * len(rollout.response_ids)
         if response.weights is None
         else tuple(response.weights.tolist()),
+        token_ratios=() if response.ratios is None else tuple(response.ratios.tolist()),
         pieces=() if tokenizer is None else decode_each_token(tokenizer, rollout.response_ids),
         parts=response.parts,
         earlier_messages=earlier_messages_json(problem),

@@ -72,13 +72,15 @@ class StepTracker:
         self._update_metrics.append(metrics)
         self._trained_samples |= {id(sample.rollout.response_ids): sample for sample in mini_batch.samples}
         self.trained_tokens += sum(len(mini_batch.samples[row].rollout.response_ids) for row in gradient_rows)
-        self.collector.is_sampler_stale = self.collector.has_updated = True
+        self.collector.has_updated = True
 
     def record_weights(self, mini_batch: MiniBatch, weights: Mapping[int, TokenWeights]) -> None:
         """weights: by row. Empty if the mini-batch had no update."""
         self._weights.add(mini_batch, weights)
         for row, token_weights in weights.items():
-            self.collector.saved_groups.add_weights(mini_batch.samples[row].rollout, token_weights.values)
+            self.collector.saved_groups.add_weights(
+                mini_batch.samples[row].rollout, token_weights, keys.ACTOR_RATIO_MAX in self._update_metrics[-1]
+            )
 
     def move_resampled_last(self, mini_batch: MiniBatch) -> MiniBatch:
         """Puts the replacements of dynamic sampling last. The order changes only the rounding of the update."""

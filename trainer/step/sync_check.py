@@ -44,7 +44,7 @@ def check_sampler_sync(
     pairs = [
         (torch.tensor(rollout.logprobs), logprobs)
         for row, (rollout, logprobs) in enumerate(zip(rollouts, scores.logprobs, strict=True))
-        if rollout.logprobs is not None and row not in scores.told
+        if rollout.logprobs is not None and row not in scores.from_sampler
     ]
     if not pairs:
         return {}

@@ -32,7 +32,7 @@ class WeightSummary:
         samples = [mini_batch.samples[row] for row in weights]
         lengths = [len(row.values) for row in weights.values()]
         response = np.repeat(np.arange(len(lengths)), lengths)  # of each token
-        values, is_trained = map(np.concatenate, zip(*weights.values(), strict=True))
+        values, is_trained, _ = map(np.concatenate, zip(*weights.values(), strict=True))
         is_right = np.array([self._is_right(sample.rollout) for sample in samples])[response]
         advantages = np.concatenate(
             [

@@ -9,32 +9,31 @@ from pathlib import Path
 import torch
 
 from minrl.config import TrialConfig, every_rank_samples, is_pretrained
-from minrl.config.choices import Baseline, EngineBackend, GeneratorBackend
+from minrl.config.choices import Baseline, EngineBackend
 from minrl.config.device import configure_determinism, pick_device
 from minrl.config.machine import require_vllm_and_compilers, resolve_frozen_model_path
-from minrl.config.schema import uses_vllm_sleep
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive_seed
 from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.data.check import check_data
 from minrl.trainer.data.order import ProblemOrder
+from minrl.trainer.engines.critic import CriticTrainer
 from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.distributed.launch import RankConfig, RankLauncher
 from minrl.trainer.engines.frozen_models import FrozenModels
-from minrl.trainer.engines.torch_engine import CriticTrainer, TorchEngine
+from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.attention import get_compute_dtype
-from minrl.trainer.models.build import load_policy
-from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
+from minrl.trainer.models.build import load_policy_for_training
 from minrl.trainer.models.lora import add_lora_adapters, load_training_models
 from minrl.trainer.models.lora_files import read_saved_adapter_rank
 from minrl.trainer.models.model_check import check_pretrained_model
 from minrl.trainer.models.saving import resolve_model_folder
 from minrl.trainer.models.value_model import Critic
+from minrl.trainer.sampling import RolloutSource
 from minrl.trainer.sampling.build import build_sampler
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
-from minrl.trainer.sampling.weight_reloading import WeightReloadingSampler
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.gpu_fit import choose_micro_batches, choose_vllm_memory
 from minrl.trainer.trial.unread_settings import describe_unread_settings
@@ -120,8 +119,6 @@ def _build_policy_components(
     components = _build_engine_and_sampler(
         config, base, launcher, task, order, device, data.prompts.longest, later_limit
     )
-    if uses_vllm_sleep(config):
-        components = replace(components, sampler=WeightReloadingSampler(components.sampler, components.engine.weights))
     return replace(components, data=data)
 
 
@@ -139,15 +136,17 @@ def _build_engine_and_sampler(
     dtype = get_compute_dtype(config.engine, device)
     if config.engine.backend is EngineBackend.deepspeed:
         return _build_deepspeed_components(config, base, launcher, task, order, device, max_prompt_tokens, later_limit)
-    if config.rollout.backend is GeneratorBackend.vllm:  # first, because its whole share must be free at its start
+    if config.rollout.traits.reserves_memory:  # first, because its whole share must be free at its start
         sampler = build_sampler(config, base, None, device, max_prompt_tokens, later_limit)
         try:
-            return TrialComponents(config, task, order, sampler, _build_torch_engine(config, base, device), dtype=dtype)
+            engine = _build_torch_engine(config, base, device)
         except BaseException:
             sampler.close()
             raise
-    engine = _build_torch_engine(config, base, device)
-    sampler = build_sampler(config, base, engine.policy, device, max_prompt_tokens)
+    else:
+        engine = _build_torch_engine(config, base, device)
+        sampler = build_sampler(config, base, engine.policy, device, max_prompt_tokens)
+    sampler.follow(engine)
     return TrialComponents(config, task, order, sampler, engine, dtype=dtype)
 
 
@@ -168,9 +167,7 @@ def _load_critic(config: TrialConfig, base: Path, device: torch.device) -> Criti
     """PPO's critic, or None if the algorithm has none."""
     if config.algorithm.baseline is not Baseline.critic:
         return None
-    value_model = load_policy(base, _choose_weight_dtype(config, device))
-    if config.engine.gradient_checkpointing:
-        enable_gradient_checkpointing(value_model)
+    value_model = load_policy_for_training(base, _choose_weight_dtype(config, device), config.engine, device)
     if config.model.lora_rank:
         add_lora_adapters(value_model, config.model, derive_seed(config.seed, "lora of the critic"))
     return Critic(value_model)
@@ -199,11 +196,12 @@ def _build_deepspeed_components(
         if (critic := _load_critic(config, base, device)) is not None:
             trainer = CriticTrainer(critic, config.engine, config.optim, device)
             engine = DeepSpeedEngineWithCritic(config, controller, trainer)
-        sampler = (
-            DistributedSampler(controller, controller.served.sampler)
-            if every_rank_samples(config)
-            else build_sampler(config, base, None, device, prompt_tokens)
-        )
+        sampler: RolloutSource
+        if every_rank_samples(config):
+            sampler = DistributedSampler(controller)
+        else:
+            sampler = local = build_sampler(config, base, None, device, prompt_tokens)
+            local.follow(engine)
     except BaseException:
         engine.close()
         raise

@@ -110,7 +110,6 @@ def _run_step(components: TrialComponents, step: int) -> dict[str, float | str]:
 def _restore_state(components: TrialComponents, saved_state: dict[str, Any]) -> None:
     components.engine.load_state(copy.deepcopy(saved_state))
     restore_step_state(components, saved_state)
-    components.sampler.load_weights(components.engine.weights())
 
 
 def weights_digest(components: TrialComponents) -> str:

@@ -1,7 +1,6 @@
 """Ends a trial: saves its policies, and runs its planned evaluation with the weights that are in its memory."""
 
 import shutil
-from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -70,26 +69,22 @@ class _EngineWeights:
     def load(self, weights: Weights) -> LoadedModel:
         trial, components, config = self._trial, self._components, self._components.config
         if weights is Weights.averaged and self._present is not weights:
-            self._set(components.engine.average())
+            components.engine.set_trained_weights(components.engine.average())
             trial.saver.save_policy(trial.record.path / AVERAGED_POLICY_DIR)
         if weights is Weights.base:
             if self._present is not weights:
                 components.engine.add_to_average(kept=0.0)  # the average now holds the present weights
-                self._set(_load_untrained_weights(trial.base_model, config))
+                components.engine.set_trained_weights(_load_untrained_weights(trial.base_model, config))
             seed_global_rngs(replace(config, seed=BASE_MODEL_SEED), "final")
         self._present = weights
         release_memory()
         grade = partial(components.grade_rollouts, finished_steps=config.trainer.steps)
-        return LoadedModel(components.sampler, config, grade, trial.tokenizer)
+        return LoadedModel(components.sampler, config, grade)
 
     def restore_trained(self) -> None:
         """The engine gets its weights back from the base model, because a rehearsal checks them."""
         if self._present is Weights.base:
-            self._set(self._components.engine.average())
-
-    def _set(self, weights: Mapping[str, torch.Tensor]) -> None:
-        self._components.engine.set_trained_weights(weights)
-        self._components.sampler.load_weights(self._components.engine.weights())
+            self._components.engine.set_trained_weights(self._components.engine.average())
 
 
 def _record_warning(trial: RunningTrial, warning: str) -> None:

@@ -6,7 +6,6 @@ from dataclasses import replace
 import torch
 
 from minrl.config import TrialConfig
-from minrl.config.choices import GeneratorBackend
 from minrl.config.device import runs_on_gpu
 from minrl.config.schema import shares_gpu
 from minrl.core.nonfatal import warn_on_error
@@ -32,7 +31,7 @@ def choose_micro_batches(config: TrialConfig) -> TrialConfig:
 def choose_vllm_memory(config: TrialConfig, prompt_tokens: int, later_limit: int) -> TrialConfig:
     """`config` with values for `rollout.gpu_memory_utilization` and `rollout.sleep`, if it samples with vLLM."""
     rollout = config.rollout
-    if rollout.backend is not GeneratorBackend.vllm:
+    if not rollout.traits.reserves_memory:
         return config
     gpu = measure_gpu_memory(config)
     share, sleeps = SHARE_WITHOUT_FORECAST * gpu.available / gpu.total, rollout.sleep is not False

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from minrl.config import ModelConfig, TrialConfig
 from minrl.config.accelerators import NO_BFLOAT16_ADVICE
-from minrl.config.choices import Attention, Dtype, GeneratorBackend, Offload
+from minrl.config.choices import Attention, Dtype, Offload
 from minrl.config.hub import find_cached_model_folder
 from minrl.config.machine import (
     check_cuda_support,
@@ -114,7 +114,7 @@ def _run_check(
 def _suggest_cpu(configs: Sequence[TrialConfig]) -> str | None:
     for config in _unique_ignoring_seeds(configs):
         needs_gpu = config.engine.attention is Attention.flash or config.engine.offload is not Offload.none
-        if needs_gpu or config.rollout.backend is GeneratorBackend.vllm:
+        if needs_gpu or config.rollout.traits.needs_gpu:
             return None
         sizes = ModelSizes(read_decoder_shape(config.model))
         if sizes.estimate_host_bytes(with_settings(config, {"resources.gpus": 0.0})) > read_host_memory().limit:

@@ -11,7 +11,6 @@ import psutil
 import torch
 
 from minrl.config import TrialConfig
-from minrl.config.choices import GeneratorBackend
 from minrl.config.device import reset_peak_gpu_memory, runs_on_gpu, update_peak_gpu_memory
 from minrl.config.schema import shares_gpu
 from minrl.core import keys
@@ -62,7 +61,7 @@ def explain_out_of_memory(error: Exception, config: TrialConfig) -> MachineError
     settings = f"engine.micro_batch_tokens={max(config.engine.micro_batch_tokens // 2, 1)}"
     if config.resources.gpus and not config.engine.gradient_checkpointing:  # one sequence may fill a micro-batch
         settings += " engine.gradient_checkpointing=true"
-    if config.rollout.backend is GeneratorBackend.vllm and not (config.rollout.sleep or shares_gpu(config)):
+    if config.rollout.traits.reserves_memory and not (config.rollout.sleep or shares_gpu(config)):
         settings += " rollout.sleep=true"
     return MachineError(
         f"out of memory: add {settings} and run the same command again to resume. "

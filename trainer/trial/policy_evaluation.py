@@ -36,7 +36,7 @@ def evaluate_policy(trial: RunningTrial, step: int) -> dict[str, float]:
         seed = derive_seed(trial.config.seed, "evaluate", step)
         seed_global_rngs(trial.config, "evaluate", step)
         sampler = make_evaluation_sampler(
-            components.sampler, trial.config, trial.tokenizer, select_problems_to_score(heldout, components.config)
+            components.sampler, trial.config, select_problems_to_score(heldout, components.config)
         )
         are_episodes = isinstance(components.sampler, EpisodeSampler) and components.sampler.needs_episodes(heldout)
         if step == 0 and not are_episodes:  # an episode has state, which no cache can hold

@@ -3,6 +3,7 @@
 Rank 0's part is in the trial's process. The others run as `python -m minrl.trainer.trial.rank_worker`.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 import torch
@@ -21,8 +22,10 @@ from minrl.trainer.engines.distributed.launch import RankConfig, read_rank_confi
 from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
 from minrl.trainer.models.attention import get_compute_dtype
 from minrl.trainer.models.lora import load_training_models
+from minrl.trainer.sampling import SampledGroups, SampleRequest
 from minrl.trainer.sampling.build import build_sampler
-from minrl.trainer.sampling.distributed import RankSampler
+from minrl.trainer.sampling.distributed import select_share
+from minrl.trainer.sampling.sampler import Sampler
 from minrl.trainer.trial.gpus import keep_gpus_reserved
 
 
@@ -31,8 +34,15 @@ class RankWorker:
     """The object that runs rank 0's commands. `sampler` is None if only rank 0 samples."""
 
     shard: DeepSpeedShard
-    sampler: RankSampler | None
+    sampler: Sampler | None
     frozen: FrozenModelsShard
+    world: TrialProcessGroup
+
+    def sample_share(self, requests: Sequence[SampleRequest]) -> list[SampledGroups]:
+        assert self.sampler is not None
+        return self.sampler.sample_together(
+            [select_share(each, self.world.rank, self.world.ranks) for each in requests]
+        )
 
 
 def build_rank_worker(rank_config: RankConfig, world: TrialProcessGroup) -> RankWorker:
@@ -52,8 +62,9 @@ def build_rank_worker(rank_config: RankConfig, world: TrialProcessGroup) -> Rank
         if local_sampler is not None and world.rank == 0:  # the others must report the error at once, and are killed
             local_sampler.close()
         raise
-    sampler = None if local_sampler is None else RankSampler(local_sampler, shard.weights, world)
-    return RankWorker(shard, sampler, FrozenModelsShard(config, shard, device, world))
+    if local_sampler is not None:
+        local_sampler.follow(shard)
+    return RankWorker(shard, local_sampler, FrozenModelsShard(config, shard, device, world), world)
 
 
 def run_worker_rank(rank_config: RankConfig) -> None:

@@ -78,7 +78,6 @@ def restore_checkpoint(trial: RunningTrial) -> None:
     trial.saver = CheckpointSaver(components, record, trial.base_model, trial.average)
     environment = _describe_environment(trial)
     _load_newest_state(trial)
-    components.sampler.load_weights(components.engine.weights())
     record.write_environment(environment)
     trial.origin = OriginRecorder(record, trial.config, trial.progress.step)
 

@@ -9,9 +9,10 @@ import psutil
 import torch
 
 from minrl.config import ModelConfig, TrialConfig
-from minrl.config.choices import EngineBackend, GeneratorBackend
+from minrl.config.choices import EngineBackend
 from minrl.config.device import pick_device
 from minrl.config.machine import ADAPTER_DIR, can_use_vllm, check_adapter_merged
+from minrl.config.sampling import with_cpu_sampler
 from minrl.config.schema import AlgorithmConfig, needs_base_training
 from minrl.core.errors import ConfigError, did_you_mean
 from minrl.records.directory import LifecycleState, TrialRecord
@@ -167,10 +168,8 @@ def load_source_policy(source: SourceCheckpoint, runs_dir: Path) -> tuple[TrialC
     components = build_components(config, base, LocalLauncher())
     assert isinstance(components.engine, TorchEngine)
     if not source.is_own_reference:
-        load_checkpoint_state_dict(
-            components.engine.policy, _load_policy_weights(source.place, base, components.engine.policy)
-        )
-    components.sampler.load_weights(components.engine.weights())
+        policy = components.engine.policy  # the sampler asks for its weights at its first call
+        load_checkpoint_state_dict(policy, _load_policy_weights(source.place, base, policy))
     return components, base
 
 
@@ -191,8 +190,8 @@ def _load_policy_weights(path: Path, base: Path, policy: torch.nn.Module) -> Map
 def _make_single_process_config(config: TrialConfig) -> TrialConfig:
     """Removes what only training needs. The type of reward stays, because it decides the kinds of response."""
     rollout = _with_all_scores(config).rollout
-    if rollout.backend is GeneratorBackend.vllm and not (can_use_vllm(config) and find_module("vllm")):
-        rollout = replace(rollout, backend=GeneratorBackend.transformers)
+    if not (can_use_vllm(config) and find_module("vllm")):
+        rollout = with_cpu_sampler(rollout)
     return replace(
         config,
         algorithm=AlgorithmConfig(reward=config.algorithm.reward, positive_weight=config.algorithm.positive_weight),
@@ -214,7 +213,7 @@ def _check_memory(config: TrialConfig, base: Path) -> None:
     total = psutil.virtual_memory().total
     if device.type == "cuda":
         total = torch.cuda.get_device_properties(device).total_memory
-        if config.rollout.backend is GeneratorBackend.vllm:
+        if config.rollout.traits.reserves_memory:
             share = config.rollout.gpu_memory_utilization  # without one, it needs at least its copy of the weights
             needed += int(total * share) if share else 2 * parameters
     if needed > total:

@@ -7,7 +7,7 @@ from typing import Any, NoReturn, cast
 from torch import Tensor
 
 from minrl.config import AlgorithmConfig, TrialConfig
-from minrl.config.choices import Baseline, GeneratorBackend, Rejected
+from minrl.config.choices import Baseline, Rejected
 from minrl.config.compose import flatten_config
 from minrl.config.measurement import EPISODE_RULES
 from minrl.config.sampling import GREEDY, SamplingOptions
@@ -168,8 +168,7 @@ class ExplainedVariant:
 
     def _needs_sampler_logprobs(self) -> bool:
         is_read = "sampler_logprobs" in names_used_by_custom_code(self.config)
-        has_logprobs = self.config.rollout.backend is not GeneratorBackend.transformers
-        return self.config.algorithm.tis_clip is not None or (is_read and has_logprobs)
+        return self.config.algorithm.tis_clip is not None or is_read
 
 
 class _RecordedStep(Step):

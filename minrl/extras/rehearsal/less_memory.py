@@ -4,7 +4,7 @@ from operator import attrgetter
 
 from minrl.config import EngineConfig, RolloutConfig, TrialConfig
 from minrl.config.accelerators import ACCELERATORS
-from minrl.config.choices import EngineBackend, GeneratorBackend, Offload
+from minrl.config.choices import EngineBackend, Offload
 from minrl.config.schema import uses_vllm_sleep
 from minrl.core.gpus import read_gpu_memory_gib
 from minrl.trainer.trial.forecast.fitting import Settings, with_settings
@@ -36,7 +36,7 @@ def suggest_memory_savings(config: TrialConfig, full_memory: ExhaustedMemory, di
 
 def _suggest_gpu_memory_savings(config: TrialConfig, divisor: int) -> dict[str, object]:
     settings = _shrink_micro_batches(config, divisor)
-    if config.rollout.backend is not GeneratorBackend.vllm:
+    if not config.rollout.traits.reserves_memory:
         settings |= _reduce_tokens_in_flight(config, divisor)
     elif uses_vllm_sleep(with_settings(config, {"rollout.sleep": True})):  # then its share does not matter in an update
         settings["rollout.sleep"] = True

@@ -5,9 +5,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.config import AlgorithmConfig, ModelConfig, TrialConfig, is_pretrained
-from minrl.config.choices import Attention, Baseline, Dtype, GeneratorBackend, Offload, Rejected, Sign
+from minrl.config.choices import Attention, Baseline, Dtype, Offload, Rejected, Sign
 from minrl.config.machine import check_enough_gpus, check_models_available
 from minrl.config.model import parse_variant_at_step
+from minrl.config.sampling import with_cpu_sampler
 from minrl.config.trainings import rewrite_trainings
 from minrl.core.errors import MissingError
 from minrl.sweeps.planning.estimate.needs import get_grid_cell_name
@@ -107,10 +108,9 @@ class TrialShortener:
 
     def _adapt_to_cpu(self, config: TrialConfig) -> TrialConfig:
         self.not_checked.append("all that needs a GPU: bfloat16, its kernels, NCCL and offloading")
-        rollout = replace(config.rollout, sleep=False)
-        if rollout.backend is GeneratorBackend.vllm:
+        rollout = with_cpu_sampler(config.rollout)
+        if config.rollout.traits.needs_gpu:
             self.not_checked.append("vLLM: the built-in sampler took its place, because vLLM needs a GPU")
-            rollout = replace(rollout, backend=GeneratorBackend.native)
         engine = replace(config.engine, dtype=Dtype.float32, attention=Attention.auto, offload=Offload.none)
         engine = replace(engine, logit_chunk_tokens=min(engine.logit_chunk_tokens, CPU_CHUNK_TOKENS))
         return replace(config, rollout=rollout, engine=engine, resources=replace(config.resources, accelerator=None))

@@ -6,7 +6,6 @@ from pathlib import Path
 
 from minrl.config import TrialConfig
 from minrl.config.base_evaluation import base_evaluation_settings
-from minrl.config.choices import GeneratorBackend
 from minrl.core.durations import format_duration
 from minrl.sweeps.grid.values import GpuPrice
 from minrl.sweeps.planning.estimate.duration import find_measured_speed
@@ -81,7 +80,7 @@ def forecast_sweep_totals(trials: Sequence[PlannedTrial], needs: VariantsByEstim
         parts = [tuple(seconds.trial + (seconds.base if evaluates_base else 0.0) for seconds in scenarios)]
         waiting = need.seconds.start if needs_process_for_evaluations(trial.evaluations, trial.config) else 0.0
         model = trial.config.model.path, trial.config.model.lora_rank
-        if trial.config.rollout.backend is GeneratorBackend.vllm and model not in compiled:
+        if trial.config.rollout.traits.starts_slowly and model not in compiled:
             compiled.add(model)
             waiting += VLLM_COMPILE_SECONDS
         parts.append((waiting,) * len(scenarios))

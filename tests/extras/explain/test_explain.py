@@ -168,7 +168,6 @@ def test_a_small_real_update_has_the_predicted_effect(quantity, sign, settings, 
     before, weights = level(), [*trainable_parameters(lab.components.engine.policy).values()]
     for weight, change in zip(weights, updates.whole.mean(0).split([it.numel() for it in weights]), strict=True):
         weight.data += change.view_as(weight)
-    lab.components.sampler.load_weights(lab.components.engine.weights())
     assert sign * predicted.value > 0
     assert 0.3 < (level() / before - 1) / predicted.value < 3
 

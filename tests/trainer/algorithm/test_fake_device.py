@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 import torch
-from torch.nn.utils.rnn import pad_sequence
 from torch.utils.checkpoint import checkpoint
 
 from minrl.config import TrialConfig
@@ -17,10 +16,10 @@ from minrl.core.rollout import Verdict
 from minrl.records.directory import TrialIdentity
 from minrl.trainer.algorithm.fake_device import FakeDeviceMode
 from minrl.trainer.custom_code.task_loading import load_task
+from minrl.trainer.engines import passes
 from minrl.trainer.engines.distributed.launch import LocalLauncher
-from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.loop import train_step
-from minrl.trainer.models import logprobs, tree_attention
+from minrl.trainer.models import head, tree_attention
 from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.trial import build
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
@@ -39,7 +38,7 @@ def second(monkeypatch: pytest.MonkeyPatch, tiny_config: Configure) -> FakeDevic
         tree_attention, "_is_mask_faster", lambda tree: False
     )  # as on a GPU, which never uses this mask
     # Backward passes see the true device, which a checkpoint would compare with the pretended one.
-    monkeypatch.setattr(logprobs, "checkpoint", partial(checkpoint, determinism_check="none"))
+    monkeypatch.setattr(head, "checkpoint", partial(checkpoint, determinism_check="none"))
     # Groups of each kind, whatever the toy model writes, so that every algorithm has an update.
     verdicts = cycle([Verdict.correct if each == "1" else Verdict.wrong for each in "1010000011101100"])
     monkeypatch.setattr(load_task(tiny_config().task).__class__, "verify", lambda *given: next(verdicts))
@@ -113,8 +112,9 @@ def test_a_trial_that_resumes_evaluates_and_saves(
 
 
 def test_a_tensor_that_stays_on_the_cpu_is_found(step: Step, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(MicroBatchRunner, "_padded", lambda self, lines: pad_sequence(list(lines), batch_first=True))
-    assert step("algorithm=grpo")[0].startswith("loss.py: sub in log_ratio = ")
+    flatten = passes.flatten_values
+    monkeypatch.setattr(passes, "flatten_values", lambda *arguments: flatten(*arguments[:-1], torch.device("cpu")))
+    assert step("algorithm=grpo")[0].startswith("collate.py: index_copy_")
 
 
 def test_a_tensor_that_a_method_creates_on_the_cpu_is_found(step: Step, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -235,11 +235,11 @@ def parameters(trained: TorchEngine) -> dict[str, Tensor]:
 def test_a_new_critic_predicts_zero_and_values_are_causal(make_group: MakeGroup) -> None:
     rollouts = make_group(2, lengths=(6, 3, 1, 4)).rollouts
     batch = collate_rollouts(rollouts, torch.device("cpu"))
-    assert not critic()(batch).any()
-    values = critic(head=1.0)(batch)
+    assert not critic()(batch)[0].any()
+    values = batch.responses.pad(*critic(head=1.0)(batch))
     assert values.shape == (4, 6)
     assert values[0].std() > 0.01
-    assert not values[~batch.mask].any()
+    assert not values[~batch.responses.mask].any()
     changed = replace(rollouts[0], response_ids=(*rollouts[0].response_ids[:3], 50, 51, 52))
     again = critic(head=1.0)(collate_rollouts([changed], torch.device("cpu")))[0]
     torch.testing.assert_close(again[:4], values[0, :4], rtol=0, atol=1e-6)

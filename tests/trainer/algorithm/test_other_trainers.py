@@ -17,10 +17,12 @@ import torch
 from minrl.config import AlgorithmConfig
 from minrl.config.compose import compose
 from minrl.core.rollout import Group, Problem, Rollout, Verdict
+from minrl.trainer.algorithm import LossInputs
 from minrl.trainer.algorithm.advantage import compute_advantages
-from minrl.trainer.algorithm.loss import compute_token_losses, loss_aggregation_weights, truncated_importance_weights
+from minrl.trainer.algorithm.loss import loss_aggregation_weights
 from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
 from minrl.trainer.algorithm.smoke_test import check_custom_functions
+from minrl.trainer.engines.policy_loss import compute_policy_loss
 
 HERE = Path(__file__).parent
 ROWS: dict[str, dict[str, Any]] = json.loads((HERE / "other_trainers.json").read_text())
@@ -57,15 +59,12 @@ def gradient(algorithm: AlgorithmConfig, batch: str) -> torch.Tensor:
     [mini] = split_into_mini_batches(groups(batch), compute_advantages(groups(batch), algorithm, seed=0), updates=1)
     rows = [sample.index for sample in mini.samples]
     advantages = torch.tensor([sample.advantage for sample in mini.samples]).double()
-    terms = compute_token_losses(
-        logprobs[rows], old[rows], references[rows], advantages, mask[rows].double(), algorithm
-    )
-    policy = terms.policy
-    if algorithm.tis_clip is not None:
-        policy = policy * truncated_importance_weights(old[rows], sampler[rows], algorithm.tis_clip)
-    tokens = policy + algorithm.kl_loss_coef * terms.kl - algorithm.entropy_coeff * entropies[rows]
     weights = torch.tensor(loss_aggregation_weights(mini.kept_lengths, mini.all_lengths, algorithm, LONGEST)).double()
-    (weights[:, None] * mask[rows] * tokens).sum().backward()
+    kept = mask[rows].double()
+    inputs = LossInputs(
+        logprobs[rows], old[rows], references[rows], advantages[:, None] * kept, kept, sampler[rows], entropies[rows]
+    )
+    compute_policy_loss(inputs, {"weights": weights[:, None] * kept}, algorithm)[0].backward()
     assert logprobs.grad is not None
     return logprobs.grad[mask]
 

@@ -16,7 +16,7 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.rollout import Group, Scores, Verdict
 from minrl.trainer.algorithm.advantage import compute_advantages
-from minrl.trainer.algorithm.loss import compute_dpo_loss
+from minrl.trainer.algorithm.loss import compute_dpo_loss, require_preference_pairs
 from minrl.trainer.algorithm.mini_batches import MiniBatch, split_into_mini_batches
 from minrl.trainer.algorithm.preference_pairs import choose_preference_pairs
 from minrl.trainer.engines.torch_engine import TorchEngine
@@ -127,15 +127,10 @@ def test_the_loss_is_the_usual_formula_whichever_of_a_pair_comes_first() -> None
 
 
 def test_rows_that_are_no_pairs_are_rejected() -> None:
-    rows = torch.zeros(4, 3)
-    for signs in ([1.0, 1.0, -1.0, -1.0], [1.0, -1.0, 1.0, 1.0]):
+    require_preference_pairs([1.0, -1.0, -1.0, 1.0])
+    for signs in ([1.0, 1.0, -1.0, -1.0], [1.0, -1.0, 1.0, 1.0], [1.0, -1.0, 1.0]):
         with pytest.raises(ValueError, match="not pairs"):
-            compute_dpo_loss(rows, rows, torch.tensor(signs), torch.ones(4, 3), beta=0.1)
-    with pytest.raises(ValueError, match="not pairs"):
-        compute_dpo_loss(rows[:3], rows[:3], torch.tensor([1.0, -1.0, 1.0]), torch.ones(3, 3), beta=0.1)
-
-
-# --- updates ----------------------------------------------------------------------------------------------------------
+            require_preference_pairs(signs)
 
 
 def engine(micro_batch_tokens: int = 100_000) -> TorchEngine:

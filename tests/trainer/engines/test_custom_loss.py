@@ -9,9 +9,11 @@ import pytest
 import torch
 
 from minrl.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
+from minrl.config.choices import LossAggMode
 from minrl.core import keys
 from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
+from minrl.trainer.algorithm.smoke_test import check_loss_independence
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 
@@ -36,6 +38,22 @@ def centred(batch):
     chosen = torch.rand(batch.mask.shape) < 0.5
     loss = (batch.logprobs - mean) ** 2 * chosen - batch.advantages * batch.logprobs
     return loss, {"above": (batch.logprobs > mean).float()}
+
+def with_bonus(batch):
+    return -batch.advantages * (batch.logprobs - batch.old_logprobs).exp() - 0.5 * batch.entropies
+
+@compares_responses
+def with_bonus_on_all(batch):
+    return with_bonus(batch)
+
+@compares_responses
+def shows_inputs(batch):
+    shown = {"sampler": batch.sampler_logprobs, "entropy": batch.entropies, "group": batch.groups.float()}
+    return -batch.advantages * batch.logprobs, shown
+
+def by_group_mean(batch):
+    same = (batch.groups[:, None] == batch.groups).float()
+    return -batch.logprobs * (same @ batch.advantages[:, 0] / same.sum(1))[:, None]
 '''
 ADVANTAGES = (-0.5, 1.0, 0.0, 1.5, -1.0, 0.0)
 Update = tuple[dict[str, float], dict[str, torch.Tensor]]
@@ -54,8 +72,9 @@ def updated(algorithm: AlgorithmConfig, micro_batch_tokens: int = 4096) -> Updat
     engine = TorchEngine(policy, reference, config, OptimConfig(), 8, torch.device("cpu"))
     problem = Problem("p", "", "", "set", "level")
     rollouts = [Rollout(problem, i, (5, 6), tuple(range(10 + i, 13 + 2 * i)), "", "length") for i in range(6)]
+    rollouts = [replace(rollout, logprobs=(-2.0,) * len(rollout.response_ids)) for rollout in rollouts]
     scores = engine.score(rollouts)
-    samples = tuple(TrainingSample(i, *pair) for i, pair in enumerate(zip(rollouts, ADVANTAGES, strict=True)))
+    samples = tuple(TrainingSample(i, rollouts[i], ADVANTAGES[i], group=7 + 2 * (i // 4)) for i in range(6))
     mini = MiniBatch(samples, tuple(len(rollout.response_ids) for rollout in rollouts))
     engine.update(mini, scores, algorithm, lr=0.01)
     metrics = engine.update(mini, scores, algorithm, lr=0.01)
@@ -90,6 +109,29 @@ def test_a_loss_that_compares_responses_does_not_depend_on_micro_batches() -> No
     in_parts, _ = updated(AlgorithmConfig(loss="my_idea:centred"), micro_batch_tokens=20)
     assert in_parts == pytest.approx(at_once, rel=1e-4, abs=1e-6)
     assert 0 < at_once["actor/above"] < 1
+
+
+@pytest.mark.parametrize("loss", ["with_bonus", "with_bonus_on_all"])
+def test_an_entropy_bonus_in_the_loss_equals_the_built_in_one(loss):
+    """Responses without an advantage get it too."""
+    plain = AlgorithmConfig(clip_ratio_low=None, clip_ratio_high=None, kl_loss_coef=0.0)
+    expected, _ = updated(replace(plain, entropy_coeff=0.5))
+    found, _ = updated(replace(plain, loss=f"my_idea:{loss}"), micro_batch_tokens=20)
+    for key in (keys.ACTOR_GRAD_NORM, keys.TRAINED_ENTROPY):
+        assert found[key] == pytest.approx(expected[key], rel=1e-4)
+    assert updated(plain)[0][keys.TRAINED_ENTROPY] != pytest.approx(expected[keys.TRAINED_ENTROPY], rel=1e-3)
+
+
+def test_a_loss_gets_the_samplers_logprobs_the_entropies_and_the_groups():
+    algorithm = AlgorithmConfig(loss="my_idea:shows_inputs", loss_agg_mode=LossAggMode.token_mean)
+    metrics, _ = updated(algorithm, micro_batch_tokens=20)
+    found = [metrics[f"actor/{name}"] for name in ("sampler", "entropy", "group")]
+    assert found == pytest.approx([-2.0, metrics[keys.TRAINED_ENTROPY], 2 / 6], rel=1e-5)
+
+
+def test_a_loss_that_compares_within_groups_must_say_so():
+    assert "depends on other responses" in check_loss_independence(AlgorithmConfig(loss="my_idea:by_group_mean"))
+    assert check_loss_independence(AlgorithmConfig(loss="my_idea:with_bonus")) is None
 
 
 def test_a_metric_that_is_not_finite_is_left_out_and_ends_nothing(tmp_path: Path) -> None:

@@ -16,7 +16,8 @@ from minrl.core import keys
 from minrl.core.rollout import Problem, Rollout, Scores
 from minrl.trainer.algorithm.advantage import TokenAdvantages
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
-from minrl.trainer.engines.forward_backward import MicroBatchRunner, make_autocast
+from minrl.trainer.engines.forward_backward import MicroBatchRunner
+from minrl.trainer.engines.passes import make_autocast
 from minrl.trainer.engines.update_metrics import compute_actor_metrics, merge_loss_totals
 from minrl.trainer.models.attention import configure_attention
 from minrl.trainer.models.build import build_character_tokenizer, build_model
@@ -160,7 +161,7 @@ def test_two_of_seventeen_responses_with_sampler_scores_are_rescored(
 ) -> None:
     """One in sixteen, and one of each further sixteen that have begun."""
     told = [replace(each, entropies=each.logprobs) for each in (rollouts() * 2)[:17]]
-    assert MicroBatchRunner(EngineConfig(), 12, CPU).score(*models, told)[1].told == frozenset(range(2, 17))
+    assert MicroBatchRunner(EngineConfig(), 12, CPU).score(*models, told)[1].from_sampler == frozenset(range(2, 17))
 
 
 def test_response_advantages_are_broadcast_in_a_batch_with_token_advantages(
@@ -187,8 +188,9 @@ def test_response_advantages_are_broadcast_in_a_batch_with_token_advantages(
 
 
 def test_a_pair_stays_together_and_in_its_order(models: tuple[PreTrainedModel, PreTrainedModel]) -> None:
+    pairs = tuple(replace(sample, advantage=(-1.0) ** row) for row, sample in enumerate(mini_batch().samples))
     found = passes().local_micro_batches(
-        models[0], mini_batch(), AlgorithmConfig(objective=Objective.dpo, dpo_beta=0.1)
+        models[0], replace(mini_batch(), samples=pairs), AlgorithmConfig(objective=Objective.dpo, dpo_beta=0.1)
     )
     assert all(micro.counts for micro in found)
     rows = [micro.rows for micro in found]

@@ -26,10 +26,10 @@ def models():
 
 
 def read_weights(policy, batch, scores, algorithm, tokens=4096, ranks=1):
-    weights, current = {}, passes().score_with_model(policy, [sample.rollout for sample in batch.samples])[0]
+    weights, current = {}, passes().score_local_rows(policy, batch.rollouts)
     for rank in range(ranks):
         config = EngineConfig(micro_batch_tokens=tokens)
-        runner = MicroBatchRunner(config, MAX_LENGTH, CPU, rank, ranks, gather=lambda _: [dict(enumerate(current))])
+        runner = MicroBatchRunner(config, MAX_LENGTH, CPU, rank, ranks, gather=lambda _: [current])
         runner.forward_backward(policy, batch, scores, algorithm, lambda loss: (ranks * loss).backward())
         weights |= runner.token_weights.read()
     return weights

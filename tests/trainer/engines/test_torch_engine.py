@@ -193,7 +193,7 @@ def forwarded_rows(trained: TorchEngine) -> list[int]:
     usual = passes._forward
 
     def counting(policy: PreTrainedModel, batch: TokenBatch, *rest: int, **named: bool) -> tuple[Tensor, Tensor]:
-        seen.append(len(batch.mask))
+        seen.append(len(batch.responses.lengths))
         return usual(policy, batch, *rest, **named)
 
     passes._forward = counting
@@ -375,14 +375,14 @@ def test_with_exact_sampler_logprobs_the_policy_scores_one_response_in_sixteen()
     ]
     mixed = [plain[0], *told]
     found, own = engine(30).score(mixed), engine(30).score([plain[0], *(plain * 2)[:20]])
-    assert found.told == frozenset(range(3, 21)), "of the twenty the first two are scored all the same"
+    assert found.from_sampler == frozenset(range(3, 21)), "of the twenty the first two are scored all the same"
     for row in range(21):
         expected = (own.logprobs[row], own.entropies[row])
-        if row in found.told:
+        if row in found.from_sampler:
             expected = (torch.full_like(expected[0], -0.25), torch.full_like(expected[1], 0.75))
         torch.testing.assert_close((found.logprobs[row], found.entropies[row]), expected, atol=1e-5, rtol=0)
         torch.testing.assert_close(found.ref_logprobs[row], own.ref_logprobs[row], atol=1e-5, rtol=0)
-    assert not own.told
+    assert not own.from_sampler
 
 
 def test_the_copy_for_a_checkpoint_is_freed_without_a_garbage_collection() -> None:

@@ -13,8 +13,8 @@ from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.evaluation.during_training import HeldoutEvaluation, _compute_accuracy_metrics, evaluate_heldout
 from minrl.trainer.models.build import load_policy, load_tokenizer
 from minrl.trainer.rewards.accuracy import compute_accuracy_metrics, compute_pass_at_k_curve, estimate_pass_at_k
-from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from tests.hot_path import build_transformers
 
 
 @pytest.mark.parametrize(
@@ -56,7 +56,7 @@ def measured(tiny_config: Callable[..., TrialConfig], bases_dir: Path) -> Callab
     base = ensure_base_model(config, bases_dir)
     policy, reference = load_policy(base, torch.float32), load_policy(base, torch.float32)
     engine = TorchEngine(policy, reference, config.engine, config.optim, 8, torch.device("cpu"))
-    generator = TransformersSampler(policy, load_tokenizer(base), config.rollout)
+    generator = build_transformers(policy, load_tokenizer(base), config.rollout)
     task = load_task(config.task)
 
     def measure(scored: int | None) -> HeldoutEvaluation:

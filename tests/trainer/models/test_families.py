@@ -12,9 +12,9 @@ from minrl.core.errors import ConfigError
 from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.models.build import build_character_tokenizer, load_policy
 from minrl.trainer.models.collate import collate_for_model
-from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.saving import copy_base_model_files, save_model
 from minrl.trainer.trial.preflight import check_vllm_supports_model
+from tests.hot_path import padded_scores
 
 TEXT = {"vocab_size": 98, "hidden_size": 32, "intermediate_size": 32, "num_hidden_layers": 2, "head_dim": 32}
 TEXT |= {"num_attention_heads": 1, "num_key_value_heads": 1, "initializer_range": 0.5, "eos_token_id": 1}
@@ -59,7 +59,7 @@ def saved_from(base, **options):
 def test_log_probabilities_and_their_gradient_are_those_of_the_model(base):
     model, ids = load_policy(base, torch.float32), torch.tensor([[5, 6, 7, 8, 9]])
     rollout = Rollout(Problem("p", "", "", "set", "level"), 0, (5, 6), (7, 8, 9), "", "length")
-    found, _ = logprobs_and_entropies(model, collate_for_model(model, [rollout], model.device), chunk_tokens=2)
+    found, _ = padded_scores(model, collate_for_model(model, [rollout], model.device), chunk_tokens=2)
     expected = model(ids).logits[:, 1:-1].log_softmax(-1).gather(-1, ids[:, 2:, None])[..., 0]
     torch.testing.assert_close(found, expected, rtol=1e-4, atol=1e-4)
     gradients = [torch.autograd.grad(it.sum(), model.get_output_embeddings().weight) for it in (found, expected)]

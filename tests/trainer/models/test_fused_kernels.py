@@ -4,7 +4,6 @@ import pytest
 from transformers import AutoModelForCausalLM, GPT2Config
 
 from minrl.core import keys
-from minrl.core.errors import ConfigError
 from minrl.trainer.models import fused_kernels
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.rehearsal.fused_check import compare_fused_with_unfused
@@ -54,7 +53,7 @@ def test_the_rehearsal_measures_them_and_finds_a_wrong_kernel(tiny_config, base,
         compare_fused_with_unfused(tiny_config(FUSED), base)
 
 
-def test_a_model_of_another_family_is_rejected():
+def test_the_layers_of_another_family_stay_as_they_are():
     model = AutoModelForCausalLM.from_config(GPT2Config(n_layer=1, n_embd=8, n_head=1, vocab_size=8))
-    with pytest.raises(ConfigError, match="gpt2"):
-        fused_kernels.enable_fused_kernels(model)
+    fused_kernels.enable_fused_kernels(model)
+    assert not any("forward" in vars(module) for module in model.modules())

@@ -15,7 +15,7 @@ from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.collate import TokenBatch, collate_rollouts
 from minrl.trainer.models.gradient_checkpointing import checkpoint_activations, enable_gradient_checkpointing
-from minrl.trainer.models.logprobs import logprobs_and_entropies
+from tests.hot_path import padded_scores
 
 CPU = torch.device("cpu")
 LAYERS = 6
@@ -47,7 +47,7 @@ def run(model: PreTrainedModel, batch: TokenBatch) -> tuple[int, list[Tensor]]:
 
     model.zero_grad()
     with torch.autograd.graph.saved_tensors_hooks(keep, lambda tensor: tensor):
-        logprobs, _ = logprobs_and_entropies(model, batch, 100_000)
+        logprobs, _ = padded_scores(model, batch, 100_000)
     logprobs.sum().backward()
     return sum(kept.values()), [logprobs.detach(), *(p.grad.clone() for p in model.parameters() if p.grad is not None)]
 

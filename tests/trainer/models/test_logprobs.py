@@ -12,8 +12,8 @@ from minrl.config import ModelConfig
 from minrl.config.choices import Architecture
 from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.models.build import build_character_tokenizer, build_model
-from minrl.trainer.models.collate import TokenBatch, collate_rollouts
-from minrl.trainer.models.logprobs import compute_logprobs_no_grad, logprobs_and_entropies, scatter_to_padded_rows
+from minrl.trainer.models.collate import ResponseGrid, collate_rollouts
+from tests.hot_path import padded_scores
 
 pytestmark = pytest.mark.both_environments
 
@@ -54,14 +54,14 @@ def test_each_token_has_the_value_of_a_plain_softmax(
 ) -> None:
     batch = collate_rollouts(rollouts, CPU)
     with torch.no_grad():
-        logprobs, entropies = logprobs_and_entropies(model, batch, chunk)
-        assert logprobs.shape == entropies.shape == batch.mask.shape == (5, 12)
+        logprobs, entropies = padded_scores(model, batch, chunk)
+        assert logprobs.shape == entropies.shape == batch.responses.mask.shape == (5, 12)
         for row, rollout in enumerate(rollouts):
             expected, entropy = plain(model, rollout)
-            torch.testing.assert_close(logprobs[row][batch.mask[row]], expected, rtol=0, atol=1e-5)
-            torch.testing.assert_close(entropies[row][batch.mask[row]], entropy, rtol=0, atol=1e-5)
-    assert not logprobs[~batch.mask].any()
-    assert not entropies[~batch.mask].any()
+            torch.testing.assert_close(logprobs[row][batch.responses.mask[row]], expected, rtol=0, atol=1e-5)
+            torch.testing.assert_close(entropies[row][batch.responses.mask[row]], entropy, rtol=0, atol=1e-5)
+    assert not logprobs[~batch.responses.mask].any()
+    assert not entropies[~batch.responses.mask].any()
 
 
 @pytest.mark.parametrize("entropy_weight", [0.0, 0.3])
@@ -80,7 +80,7 @@ def test_gradients_do_not_depend_on_the_chunk_and_are_those_of_a_plain_softmax(
     assert expected
     for chunk in CHUNKS:
         batch = collate_rollouts(rollouts, CPU)
-        logprobs, entropies = logprobs_and_entropies(model, batch, chunk, entropy_grad=entropy_weight > 0)
+        logprobs, entropies = padded_scores(model, batch, chunk)
         (logprobs.sum() + entropy_weight * entropies.sum()).backward()
         for found, wanted in zip(gradients(), expected, strict=True):
             torch.testing.assert_close(found, wanted, rtol=1e-4, atol=1e-5)
@@ -91,9 +91,9 @@ def test_log_probabilities_alone_are_the_same_bits(
     chunk: int, model: PreTrainedModel, rollouts: Sequence[Rollout]
 ) -> None:
     batch = collate_rollouts(rollouts, CPU)
-    alone = compute_logprobs_no_grad(model, batch, chunk)
+    alone = padded_scores(model, batch, chunk, with_entropies=False)[0]
     assert not alone.requires_grad
-    assert torch.equal(alone, logprobs_and_entropies(model, batch, chunk)[0])
+    assert torch.equal(alone, padded_scores(model, batch, chunk)[0])
 
 
 def heads(model: PreTrainedModel) -> list[int]:
@@ -109,12 +109,12 @@ def test_no_more_than_a_chunk_reaches_the_head_and_only_several_are_computed_aga
 ) -> None:
     batch, seen = collate_rollouts(rollouts, CPU), heads(model)
     with torch.no_grad():
-        logprobs_and_entropies(model, batch, chunk)
+        padded_scores(model, batch, chunk)
         assert seen == cut
-        compute_logprobs_no_grad(model, batch, chunk)
+        padded_scores(model, batch, chunk, with_entropies=False)[0]
     assert seen == cut * 2
     seen.clear()
-    logprobs_and_entropies(model, batch, chunk)[0].sum().backward()
+    padded_scores(model, batch, chunk)[0].sum().backward()
     assert sorted(seen) == sorted(cut * 2 if len(cut) > 1 else cut)
 
 
@@ -128,8 +128,8 @@ def test_ranks_that_agree_on_more_chunks_cut_as_evenly_as_can_be(
         return chunks + 2
 
     with torch.no_grad():
-        found = logprobs_and_entropies(model, batch, 7, agree=more)
-        wanted = logprobs_and_entropies(model, batch, 7)
+        found = padded_scores(model, batch, 7, sync_num_chunks=more)
+        wanted = padded_scores(model, batch, 7)
     assert (asked, seen) == ([4], [5, 5, 5, 4, 4, 4, 7, 7, 7, 6])
     torch.testing.assert_close(found, wanted, rtol=0, atol=1e-6)
 
@@ -139,36 +139,31 @@ def test_of_a_model_in_bfloat16_the_softmax_is_one_of_float32(
 ) -> None:
     batch = collate_rollouts(rollouts, CPU)
     with torch.no_grad():
-        for found in (*logprobs_and_entropies(model.bfloat16(), batch, 7), compute_logprobs_no_grad(model, batch, 7)):
+        for found in (
+            *padded_scores(model.bfloat16(), batch, 7),
+            padded_scores(model, batch, 7, with_entropies=False)[0],
+        ):
             assert found.dtype is torch.float32
             assert not torch.equal(found, found.bfloat16().float())
 
 
-def test_rows_of_values_are_float32_and_zero_elsewhere() -> None:
-    parts = [torch.tensor([1.5, 2.0], dtype=torch.bfloat16), torch.tensor([3.0], dtype=torch.bfloat16)]
-    unused = torch.empty(0)
-    found = scatter_to_padded_rows(
-        parts, TokenBatch(unused, torch.tensor([[True, False], [True, True]]), unused, unused)
-    )
-    assert found.dtype is torch.float32
-    assert found.tolist() == [[1.5, 0.0], [2.0, 3.0]]
-
-
-def test_entropies_carry_no_gradient_unless_asked_for(model: PreTrainedModel, rollouts: Sequence[Rollout]) -> None:
-    batch = collate_rollouts(rollouts, CPU)
-    for chunk in CHUNKS:
-        assert not logprobs_and_entropies(model, batch, chunk)[1].requires_grad
-        assert logprobs_and_entropies(model, batch, chunk, entropy_grad=True)[1].requires_grad
+def test_flat_values_are_padded_with_zeros_that_pass_no_gradient(rollouts: Sequence[Rollout]) -> None:
+    grid, flat = ResponseGrid.of(rollouts[1:3], CPU), torch.tensor([1.5, 2.0, 3.0], requires_grad=True)
+    padded = grid.pad(flat)
+    assert padded.tolist() == [[1.5, 0.0], [2.0, 3.0]]
+    assert torch.equal(grid.flatten(padded), flat)
+    padded.backward(torch.tensor([[1.0, math.nan], [2.0, 3.0]]))
+    assert flat.grad.tolist() == [1.0, 2.0, 3.0]
 
 
 def test_uniform_logits_have_the_maximum_entropy(model: PreTrainedModel, rollouts: Sequence[Rollout]) -> None:
     with torch.no_grad():
         model.get_output_embeddings().weight.zero_()
         batch = collate_rollouts(rollouts, CPU)
-        logprobs, entropies = logprobs_and_entropies(model, batch, 7)
+        logprobs, entropies = padded_scores(model, batch, 7)
     sides = model.config.vocab_size
-    assert logprobs[batch.mask].tolist() == pytest.approx([-math.log(sides)] * 27, abs=1e-5)
-    assert entropies[batch.mask].tolist() == pytest.approx([math.log(sides)] * 27, abs=1e-5)
+    assert logprobs[batch.responses.mask].tolist() == pytest.approx([-math.log(sides)] * 27, abs=1e-5)
+    assert entropies[batch.responses.mask].tolist() == pytest.approx([math.log(sides)] * 27, abs=1e-5)
 
 
 def test_collate_points_at_the_position_before_each_response_token(rollouts: Sequence[Rollout]) -> None:
@@ -176,5 +171,5 @@ def test_collate_points_at_the_position_before_each_response_token(rollouts: Seq
     flat = batch.input_ids.flatten()
     assert flat[batch.positions + 1].tolist() == batch.targets.tolist()
     assert batch.targets.tolist() == [token for rollout in rollouts for token in rollout.response_ids]
-    assert batch.mask.sum(-1).tolist() == [5, 1, 2, 12, 7]
+    assert batch.responses.mask.sum(-1).tolist() == [5, 1, 2, 12, 7]
     assert batch.input_ids.shape == (5, 16), "padded, unless packing is asked for"

@@ -20,8 +20,8 @@ from minrl.trainer.models.attention import SDPA, configure_attention, use_padded
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.collate import collate_rollouts
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
-from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.packing import pack_by_token_budget
+from tests.hot_path import padded_scores
 
 CPU = torch.device("cpu")
 BY_BOUNDARIES = "by_boundaries"
@@ -82,7 +82,7 @@ def rollouts() -> Sequence[Rollout]:
 def found(model: PreTrainedModel, rollouts: Sequence[Rollout], packed: bool) -> tuple[Tensor, ...]:
     """Log-probabilities, entropies, and every gradient of a sum over both."""
     model.zero_grad()
-    values = logprobs_and_entropies(model, collate_rollouts(rollouts, CPU, packed), 7, entropy_grad=True)
+    values = padded_scores(model, collate_rollouts(rollouts, CPU, packed), 7)
     (values[0].sum() + 0.3 * values[1].sum()).backward()
     return *(v.detach() for v in values), *(p.grad.clone() for p in model.parameters() if p.grad is not None)
 
@@ -115,7 +115,7 @@ def test_packed_sequences_hold_no_padding_and_say_where_they_begin(rollouts: Seq
     assert batch.packing.longest == 16
     assert batch.packing.position_ids[0, 8:13].tolist() == [0, 1, 0, 1, 2]
     assert batch.input_ids.flatten()[batch.positions + 1].tolist() == batch.targets.tolist()
-    assert batch.mask.sum(-1).tolist() == [5, 1, 2, 12, 7]
+    assert batch.responses.mask.sum(-1).tolist() == [5, 1, 2, 12, 7]
 
 
 def test_sampling_sees_an_attention_for_padded_rows(model: PreTrainedModel) -> None:

@@ -13,9 +13,8 @@ from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.models.attention import configure_attention, uses_prefix_tree
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.collate import TokenBatch, collate_for_model, collate_prefix_tree, collate_rollouts
-from minrl.trainer.models.config_files import PREFIX_TREE_MODEL_TYPES
+from minrl.trainer.models.family import FAMILIES
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
-from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.prefix_tree import build_prefix_tree
 from minrl.trainer.models.prompt_sharing import (
     count_group_tokens,
@@ -24,6 +23,7 @@ from minrl.trainer.models.prompt_sharing import (
     group_by_shared_prompt,
 )
 from minrl.trainer.models.tree_attention import build_row_layout
+from tests.hot_path import padded_scores
 from tests.model_families import EXPERTS, TEXT
 
 CPU = torch.device("cpu")
@@ -70,11 +70,11 @@ def values_and_gradient(
     configure_attention(model, EngineConfig(), CPU)
     if recompute:
         enable_gradient_checkpointing(model)
-    logprobs, entropies = logprobs_and_entropies(model, batch, 7)
-    by_token = torch.arange(1.0, 1 + batch.mask.shape[1])
+    logprobs, entropies = padded_scores(model, batch, 7)
+    by_token = torch.arange(1.0, 1 + batch.responses.mask.shape[1])
     (logprobs * by_token).sum().backward()
     gradient = torch.cat([p.grad.flatten() for p in model.parameters() if p.grad is not None])
-    return [*logprobs[batch.mask].tolist(), *entropies[batch.mask].tolist()], gradient
+    return [*logprobs[batch.responses.mask].tolist(), *entropies[batch.responses.mask].tolist()], gradient
 
 
 @pytest.mark.parametrize("masked", [False, True])
@@ -156,7 +156,7 @@ def test_every_tensor_of_a_batch_is_on_the_device() -> None:
         collate_prefix_tree(ROLLOUTS, meta),
     )
     for batch in batches:
-        parts = [batch.input_ids, batch.mask, batch.targets, batch.positions]
+        parts = [batch.input_ids, batch.responses.mask, batch.targets, batch.positions]
         if batch.packing is not None:
             parts += [batch.packing.position_ids, batch.packing.boundaries]
         if batch.sharing is not None:
@@ -234,7 +234,7 @@ def build_family(model_type: str, **settings: object) -> PreTrainedModel:
 
 
 @pytest.mark.parametrize("recompute", [False, True])
-@pytest.mark.parametrize("model_type", PREFIX_TREE_MODEL_TYPES)
+@pytest.mark.parametrize("model_type", [name for name, family in FAMILIES.items() if family.shares_prefixes])
 def test_each_family_shares_prompts_and_keeps_its_gradient(model_type: str, recompute: bool) -> None:
     shared, plain = build_family(model_type), build_family(model_type)
     configure_attention(shared, EngineConfig(), CPU)
@@ -244,7 +244,7 @@ def test_each_family_shares_prompts_and_keeps_its_gradient(model_type: str, reco
     results = []
     for model in (shared, plain):
         batch = collate_for_model(model, ROLLOUTS + ALIKE, CPU)
-        logprobs = logprobs_and_entropies(model, batch, 7)[0][batch.mask]
+        logprobs = padded_scores(model, batch, 7)[0][batch.responses.mask]
         (logprobs * torch.linspace(-1, 1, len(logprobs))).sum().backward()
         results.append([logprobs, *(parameter.grad for parameter in model.parameters())])
     torch.testing.assert_close(*results, rtol=1e-3, atol=1e-4)

@@ -12,8 +12,7 @@ from minrl.trainer.models import lora, lora_files
 from minrl.trainer.models.build import build_character_tokenizer, load_policy, load_tokenizer
 from minrl.trainer.models.eos_tokens import decode_response
 from minrl.trainer.models.saving import copy_base_model_files, save_model
-from minrl.trainer.sampling.native_sampler import NativeSampler
-from minrl.trainer.sampling.transformers_sampler import TransformersSampler
+from tests.hot_path import build_native, build_transformers
 from tests.small_model import write_model
 
 
@@ -59,8 +58,8 @@ def test_only_the_response_to_a_long_prompt_is_shortened_to_the_positions(tmp_pa
     policy, tokenizer = load_policy(write_model(tmp_path, positions=32), torch.float32), build_character_tokenizer()
     config = RolloutConfig(max_prompt_length=10, max_response_length=12)
     problems = [Problem(str(length), "1" * length, "", "", "") for length in (5, 31, 15, 25)]
-    native = NativeSampler(policy, tokenizer, config, torch.float32, prompt_tokens=31)
-    for generator in (native, TransformersSampler(policy, tokenizer, config, prompt_tokens=31)):
+    native = build_native(policy, tokenizer, config, torch.float32, prompt_tokens=31)
+    for generator in (native, build_transformers(policy, tokenizer, config, prompt_tokens=31)):
         groups = generator.sample(problems, 2, 0, SamplingOptions(stops=False))
         assert [len(group[1].response_ids) for group in groups] == [12, 1, 12, 7]
 

@@ -196,7 +196,6 @@ def test_a_value_head_is_named_and_kept_but_an_old_copy_of_a_tied_head_is_not(ba
         ({"model_type": "t5"}, "seed=0", "t5"),
         ({"model_type": "gemma99"}, "seed=0", "gemma99"),
         ({"mm_tokens_per_image": "four"}, "seed=0", "mm_tokens_per_image"),
-        ({}, "engine.fused=true", "fused"),
     ],
 )
 def test_what_cannot_train_is_rejected_from_the_configuration_alone(base, changes, setting, cause):

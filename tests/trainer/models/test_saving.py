@@ -20,7 +20,7 @@ from minrl.core.rollout import Problem
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy, load_tokenizer
 from minrl.trainer.models.generation_defaults import save_template_defaults
 from minrl.trainer.models.saving import copy_base_model_files, save_model
-from minrl.trainer.sampling.transformers_sampler import TransformersSampler
+from tests.hot_path import build_transformers
 
 # As an instruction model has it: two ends, and settings for users that no sample of a training may take.
 GENERATION = {"eos_token_id": [1, 40], "pad_token_id": 1, "do_sample": True, "temperature": 0.6, "top_k": 1}
@@ -67,7 +67,7 @@ def small_files(folder: Path) -> dict[str, bytes]:
 
 def test_a_policy_keeps_the_settings_of_its_base_after_sampling(base: Path, tmp_path: Path) -> None:
     policy, saved = load_policy(base, torch.float32), tmp_path / "policy"
-    generator = TransformersSampler(policy, load_tokenizer(base), RolloutConfig(max_response_length=4))
+    generator = build_transformers(policy, load_tokenizer(base), RolloutConfig(max_response_length=4))
     generator.sample([Problem("p", "1+1=", "2", "set", "level", chat=False)], 2, seed=0)
     policy.save_pretrained(saved)
     copy_base_model_files(base, saved)

@@ -16,10 +16,9 @@ from minrl.trainer.models.build import build_character_tokenizer, build_model, l
 from minrl.trainer.models.eos_tokens import decode_response
 from minrl.trainer.models.prompts import check_chat_template, encode_prompt, render_prompt_from_files
 from minrl.trainer.rewards.accuracy import unclosed_thinking_share
-from minrl.trainer.sampling.native_sampler import NativeSampler
-from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 from minrl.trainer.tasks.word_problems import WordProblemsTask
 from minrl.trainer.trial.base_models.sft_loss import encode_sft_examples
+from tests.hot_path import build_native, build_transformers
 from tests.ids import compute_ids
 
 PLAIN = "{% for m in messages %}[{{ m.role }}]{{ m.content }}{% endfor %}[assistant]"
@@ -63,8 +62,8 @@ def test_what_the_template_would_ignore_is_rejected(tmp_path: Path) -> None:
 def test_samplers_note_that_the_template_opened_the_thinking(tmp_path: Path, kwargs: dict[str, bool], tag: str) -> None:
     tokenizer, config = load_tokenizer(saved(tmp_path), kwargs), RolloutConfig(max_response_length=2)
     config, model = replace(config, max_prompt_length=100), model_of(tokenizer)
-    native = NativeSampler(model, tokenizer, config, torch.float32, True)
-    for sampler in (native, TransformersSampler(model, tokenizer, config, True)):
+    native = build_native(model, tokenizer, config, torch.float32, True)
+    for sampler in (native, build_transformers(model, tokenizer, config, True)):
         [[rollout]] = sampler.sample([ASKED], 1, seed=0)
         assert (rollout.problem, rollout.problem.thinking_tag) == (ASKED, tag)
     assert WordProblemsTask(1, 1).verify(rollout.problem, "7") is (Verdict.unparsable if tag else Verdict.correct)

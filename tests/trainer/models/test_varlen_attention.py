@@ -19,11 +19,11 @@ from minrl.trainer.models.attention_choice import AttentionKind
 from minrl.trainer.models.collate import collate_for_model
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 from minrl.trainer.models.loading import build_meta_model
-from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.packing_check import find_packing_obstacle
 from minrl.trainer.models.tree_attention import TREE_ATTENTION
 from minrl.trainer.models.varlen_attention import VARLEN_ATTENTION, defer_mask, varlen_attention_forward
 from tests.flash_kernel_on_cpu import flash_kernel_on_cpu
+from tests.hot_path import padded_scores
 from tests.model_families import EXPERTS, FAMILIES, SLIDING, TEXT
 
 pytestmark = pytest.mark.both_environments
@@ -78,7 +78,7 @@ def ampere(monkeypatch):
 def compute_values_and_gradient(model, device=CPU):
     model.zero_grad()
     batch = collate_for_model(model, ROLLOUTS, device)
-    logprobs, entropies = logprobs_and_entropies(model, batch, 64, entropy_grad=True)
+    logprobs, entropies = padded_scores(model, batch, 64)
     (logprobs.sum() + 0.3 * entropies.sum()).backward()
     gradient = torch.cat([weight.grad.flatten() for weight in model.parameters() if weight.grad is not None])
     return logprobs.detach(), entropies.detach(), gradient

@@ -20,7 +20,6 @@ from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.lora import load_training_models, trainable_parameters
 from minrl.trainer.models.saving import copy_base_model_files
 from minrl.trainer.sampling.build import build_sampler, build_saved_model_sampler
-from minrl.trainer.sampling.weight_reloading import WeightReloadingSampler
 from minrl.trainer.trial.rehearsal.adapter_check import AdapterComparison, compare_large_adapter
 from minrl.trainer.trial.rehearsal.job import RehearsalError
 from tests import vllm_on_cpu
@@ -62,7 +61,7 @@ def test_a_saved_policy_samples_exactly_like_its_trial(sampler, tmp_path):
     engine = adapted_engine(config, base)
     with closing(build_sampler(config, base, None, CPU, prompt_tokens=8)) as generator:
         untrained = sample(generator)
-        generator.load_weights(engine.weights())
+        generator.backend.load_weights(engine.weights())
         in_trial = sample(generator)
     assert in_trial != untrained
     if sampler != "transformers":  # which returns no log-probabilities
@@ -84,10 +83,10 @@ def test_adapters_that_vllm_cannot_apply_are_only_merged_in_float32(sampler, tmp
 
     engine = adapted_engine(compose(SETTINGS), tmp_path)
     with open_without_lora("bfloat16") as generator, pytest.raises(ConfigError, match="set rollout=transformers"):
-        generator.load_weights(engine.weights())
+        generator.backend.load_weights(engine.weights())
     with open_without_lora("float32") as generator:
         untrained = sample(generator)
-        generator.load_weights(engine.weights())
+        generator.backend.load_weights(engine.weights())
         assert distance(engine, sample(generator)) < distance(engine, untrained) / 20
 
 
@@ -129,14 +128,14 @@ def test_vllm_reads_adapters_back_and_frees_its_layers(sampler, tmp_path, monkey
     with closing(build_sampler(config, tmp_path, None, CPU, prompt_tokens=8)) as generator:
         monkeypatch.setattr("minrl.trainer.sampling.vllm_adapters.set_adapters", lambda model, adapters: None)
         with pytest.raises(SyncError, match="q_proj"):
-            generator.load_weights(engine.weights())
+            generator.backend.load_weights(engine.weights())
         monkeypatch.undo()
-        generator.load_weights(engine.weights())
+        generator.backend.load_weights(engine.weights())
         sample(generator)
-        [layer] = generator._engine._llm.apply_model(
+        [layer] = generator.backend._engine._llm.apply_model(
             lambda model: weakref.ref(model.model.layers[0].self_attn.qkv_proj)
         )
-        [kept] = generator._engine._llm.apply_model(
+        [kept] = generator.backend._engine._llm.apply_model(
             lambda model: model.model.layers[0].mlp.down_proj
         )  # as compiled code may
     gc.collect()
@@ -149,16 +148,16 @@ def test_the_rehearsal_finds_a_wrong_adapter_in_vllm_after_a_sleep(fault, tmp_pa
     config = compose([*SETTINGS, "rollout=vllm"])
     engine = adapted_engine(config, tmp_path, size=1e-4)
     with closing(build_sampler(config, tmp_path, None, CPU, prompt_tokens=8)) as generator:
-        llm = generator._engine._llm
-        generator._config = replace(config.rollout, sleep=True)
+        llm = generator.backend._engine._llm
+        generator.backend._sleeps = True
         llm.sleep = lambda level: llm.apply_model(lambda model: discard_tensors(model.model.layers[0].mlp))
         llm.wake_up = lambda tags: None
-        sleeping = WeightReloadingSampler(generator, engine.weights)
-        before = sample(sleeping)
-        [sound] = compare_large_adapter(engine, sleeping, config, before[0].prompt_ids)
-        assert sample(sleeping) == before
+        generator.follow(engine)
+        before = sample(generator)
+        [sound] = compare_large_adapter(engine, generator, config, before[0].prompt_ids)
+        assert sample(generator) == before
         break_adapters(fault, monkeypatch)
-        [broken] = compare_large_adapter(engine, sleeping, config, before[0].prompt_ids)
+        [broken] = compare_large_adapter(engine, generator, config, before[0].prompt_ids)
     sound.check()
     assert sound.is_conclusive
     with pytest.raises(RehearsalError):
@@ -178,7 +177,7 @@ def test_vllm_compiles_its_model_with_the_adapters_but_not_the_trainers(architec
     with closing(build_sampler(config, tmp_path, None, CPU, prompt_tokens=8)) as generator:
         later = adapted_engine(config, tmp_path / "later")
         [comparison] = compare_large_adapter(later, generator, config, (5, 6, 7))
-        [decoder] = generator._engine._llm.apply_model(lambda model: model.model)
+        [decoder] = generator.backend._engine._llm.apply_model(lambda model: model.model)
         assert decoder.compiled
         for policy in (earlier.policy, later.policy):
             [own], hook = (

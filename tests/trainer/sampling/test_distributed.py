@@ -16,7 +16,7 @@ from minrl.trainer.engines import Engine
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.recording.checkpoint import TrialProgress
-from minrl.trainer.sampling import TrainingSampler
+from minrl.trainer.sampling import RolloutSource
 from minrl.trainer.step.sync_check import check_sampler_sync
 from minrl.trainer.trial.build import build_components
 
@@ -31,7 +31,7 @@ PROBLEMS = [Problem(f"p{i}", f"{i}+{7 * i}=", "", "set", "level") for i in range
 
 @dataclass
 class Run:
-    generator: TrainingSampler
+    generator: RolloutSource
     engine: Engine
 
     def sampled(self, seed: int, n: int = 2) -> list[Rollout]:
@@ -57,7 +57,6 @@ def start(base: Path) -> Iterator[Callable[[int], Run]]:
         spread = ["engine=deepspeed", "engine.zero_stage=3", f"engine.ranks={ranks}", "rollout=vllm"]
         config = compose([*spread, "rollout.max_response_length=6", "rollout.max_prompt_length=40"])
         parts = build_components(config, base, LocalLauncher())
-        parts.sampler.load_weights(parts.engine.weights())
         return Run(parts.sampler, parts.engine)
 
     yield started
@@ -110,8 +109,7 @@ def test_after_every_update_each_rank_samples_from_the_new_weights(run: Run) -> 
         scores = run.engine.score(rollouts)
         assert check_sampler_sync(rollouts, scores, progress)["sync/logprob_diff/mean"] < 1e-5
         run.update(rollouts)
-        run.generator.load_weights(run.engine.weights())
-    run.update(run.sampled(3))
-    rollouts = run.sampled(4)
+    rollouts = run.sampled(3)
+    run.update(rollouts)
     with pytest.raises(SyncError, match="does not sample from the trained weights"):
         check_sampler_sync(rollouts, run.engine.score(rollouts), progress)

@@ -17,13 +17,12 @@ from minrl.core.errors import ConfigError
 from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.collate import collate_rollouts
-from minrl.trainer.models.logprobs import logprobs_and_entropies
-from minrl.trainer.sampling import native_sampler
+from minrl.trainer.sampling import native_backend
 from minrl.trainer.sampling.decoding import scheduler
 from minrl.trainer.sampling.decoding.network import NativeDecoder
 from minrl.trainer.sampling.decoding.scheduler import DecodeScheduler
-from minrl.trainer.sampling.native_sampler import NativeSampler
-from minrl.trainer.sampling.transformers_sampler import TransformersSampler
+from minrl.trainer.sampling.sampler import Sampler
+from tests.hot_path import build_native, build_transformers, padded_scores
 
 ENDS = (1, *range(9, 17))  # of 98 tokens
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=2, num_heads=4, num_kv_heads=2, max_positions=64)
@@ -39,8 +38,8 @@ def policy() -> PreTrainedModel:
     return model
 
 
-def generator(policy: PreTrainedModel, config: RolloutConfig = ROLLOUT) -> NativeSampler:
-    return NativeSampler(policy, build_character_tokenizer(), config, torch.float32)
+def generator(policy: PreTrainedModel, config: RolloutConfig = ROLLOUT) -> Sampler:
+    return build_native(policy, build_character_tokenizer(), config, torch.float32)
 
 
 def tokens(groups: Sequence[Sequence[Rollout]]) -> list[list[tuple[int, ...]]]:
@@ -84,12 +83,12 @@ def test_entropies_are_returned_only_if_they_equal_the_engines(policy: PreTraine
     rollouts = [rollout for group in generator(policy).sample(PROBLEMS, 4, seed=3) for rollout in group]
     with torch.no_grad():
         batch = collate_rollouts(rollouts, torch.device("cpu"))
-        logprobs, entropies = logprobs_and_entropies(policy, batch, 4096)
+        logprobs, entropies = padded_scores(policy, batch, 4096)
     for told, expected, bound in (("logprobs", logprobs, 1e-5), ("entropies", entropies, 5e-6)):
         found = torch.tensor([value for rollout in rollouts for value in getattr(rollout, told)])
-        torch.testing.assert_close(found, expected[batch.mask], atol=bound, rtol=0)
+        torch.testing.assert_close(found, expected[batch.responses.mask], atol=bound, rtol=0)
     for dtype, shared in ((torch.bfloat16, True), (torch.float32, False)):
-        other = NativeSampler(policy, build_character_tokenizer(), ROLLOUT, dtype, shared)
+        other = build_native(policy, build_character_tokenizer(), ROLLOUT, dtype, shared)
         assert other.sample(PROBLEMS[:1], 1, seed=3)[0][0].entropies is None
 
 
@@ -105,7 +104,7 @@ def test_its_logprobs_are_the_scorers(policy: PreTrainedModel) -> None:
     rollouts = [each for group in generator(policy).sample(PROBLEMS, 4, seed=3) for each in group]
     batch = collate_rollouts(rollouts, torch.device("cpu"))
     with torch.no_grad():
-        scored, _ = logprobs_and_entropies(policy, batch, 4096)
+        scored, _ = padded_scores(policy, batch, 4096)
     for rollout, row in zip(rollouts, scored, strict=True):
         assert rollout.logprobs is not None
         told = torch.tensor(rollout.logprobs)
@@ -156,13 +155,11 @@ def test_max_tokens_in_flight_limits_the_active_rows(
     seen: list[tuple[int, int]] = []
 
     class Watched(DecodeScheduler):
-        def __init__(
-            self, network: NativeDecoder, ends: Sequence[int], at_once: int, positions: int, *rest: Any, **named: Any
-        ) -> None:
+        def __init__(self, network: NativeDecoder, at_once: int, positions: int, *rest: Any, **named: Any) -> None:
             seen.append((at_once, positions))
-            super().__init__(network, ends, at_once, positions, *rest, **named)
+            super().__init__(network, at_once, positions, *rest, **named)
 
-    monkeypatch.setattr(native_sampler, "DecodeScheduler", Watched)
+    monkeypatch.setattr(native_backend, "DecodeScheduler", Watched)
     bounded = generator(policy, replace(ROLLOUT, max_tokens_in_flight=in_flight))
     assert max(len(group[0].prompt_ids) for group in bounded.sample(PROBLEMS, 4, seed=3)) == 10
     assert seen == [(at_once, 34)]
@@ -178,7 +175,7 @@ def test_a_prompt_beyond_the_positions_is_named_and_so_is_the_model(policy: PreT
     for name, told in (("", "the model"), ("models/mine", "models/mine")):
         tokenizer.name_or_path = name
         with pytest.raises(ConfigError, match=f"problem long, has 45 tokens, and the 64 positions of {told} leave 40"):
-            NativeSampler(policy, tokenizer, ROLLOUT, torch.float32).sample([long], 1, 0)
+            build_native(policy, tokenizer, ROLLOUT, torch.float32).sample([long], 1, 0)
 
 
 def test_where_the_engines_module_is_shared_weights_are_not_even_asked_for(policy: PreTrainedModel) -> None:
@@ -186,15 +183,15 @@ def test_where_the_engines_module_is_shared_weights_are_not_even_asked_for(polic
         raise AssertionError
         yield
 
-    generator(policy).load_weights(weights())
+    generator(policy).backend.load_weights(weights())
 
 
 def test_a_sampler_with_a_separate_model_copies_the_weights(policy: PreTrainedModel) -> None:
     other = build_model(SHAPE, build_character_tokenizer(), seed=2).eval()
     other.generation_config.eos_token_id = list(ENDS)
-    apart = NativeSampler(other, build_character_tokenizer(), ROLLOUT, torch.float32, shared=False)
+    apart = build_native(other, build_character_tokenizer(), ROLLOUT, torch.float32, shared=False)
     before = tokens(apart.sample(PROBLEMS, 2, seed=3))
-    apart.load_weights((name, parameter.detach()) for name, parameter in policy.named_parameters())
+    apart.backend.load_weights((name, parameter.detach()) for name, parameter in policy.named_parameters())
     after = tokens(apart.sample(PROBLEMS, 2, seed=3))
     assert after == tokens(generator(policy).sample(PROBLEMS, 2, seed=3)) != before
 
@@ -202,7 +199,7 @@ def test_a_sampler_with_a_separate_model_copies_the_weights(policy: PreTrainedMo
 def test_the_greedy_response_is_that_of_generate_and_takes_the_most_likely_token(policy: PreTrainedModel) -> None:
     native = generator(policy).sample(PROBLEMS, 1, 0, GREEDY)
     assert tokens(native) == tokens(generator(policy).sample(PROBLEMS, 1, 1, GREEDY))
-    embedded = TransformersSampler(policy, build_character_tokenizer(), ROLLOUT)
+    embedded = build_transformers(policy, build_character_tokenizer(), ROLLOUT)
     assert tokens(embedded.sample(PROBLEMS, 1, 0, GREEDY)) == tokens(native)
     [rollout], *_ = native
     with torch.no_grad():

@@ -5,18 +5,18 @@ from types import SimpleNamespace
 
 import pytest
 import torch
+from transformers import TopPLogitsWarper
 
 from minrl.config import ModelConfig, RolloutConfig
 from minrl.config.sampling import GREEDY, SamplingOptions
 from minrl.core.errors import ConfigError
 from minrl.core.rollout import Problem
-from minrl.core.seeds import derive_seed
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.sampling import SampleRequest
-from minrl.trainer.sampling.distributed import DistributedSampler, RankSampler
-from minrl.trainer.sampling.native_sampler import NativeSampler
+from minrl.trainer.sampling.distributed import DistributedSampler
 from minrl.trainer.sampling.shared_batches import SharedBatches
-from minrl.trainer.sampling.transformers_sampler import TransformersSampler
+from minrl.trainer.trial.rank_worker import RankWorker
+from tests import hot_path
 
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=1, num_heads=4, num_kv_heads=2, max_positions=64)
 ROLLOUT = RolloutConfig(max_response_length=8)
@@ -39,20 +39,20 @@ def policy():
 
 
 def build_native(policy, rollout=ROLLOUT):
-    return NativeSampler(policy, build_character_tokenizer(), rollout, torch.float32)
+    return hot_path.build_native(policy, build_character_tokenizer(), rollout)
 
 
 def build_transformers(policy, rollout=ROLLOUT):
-    return TransformersSampler(policy, build_character_tokenizer(), rollout)
+    return hot_path.build_transformers(policy, build_character_tokenizer(), rollout)
 
 
 def build_two_ranks(policy, rollout):
-    ranks = [RankSampler(build_native(policy, rollout), list, SimpleNamespace(rank=i, ranks=2)) for i in range(2)]
+    ranks = [RankWorker(None, build_native(policy, rollout), None, SimpleNamespace(rank=i, ranks=2)) for i in range(2)]
 
     def call(method, *arguments):
-        return [getattr(rank, method.removeprefix("sampler."))(*arguments) for rank in ranks]
+        return [getattr(rank, method)(*arguments) for rank in ranks]
 
-    return DistributedSampler(SimpleNamespace(call=call), ranks[0])
+    return DistributedSampler(SimpleNamespace(call=call, served=ranks[0]))
 
 
 def describe(groups):
@@ -68,7 +68,7 @@ def test_a_response_does_not_depend_on_the_other_requests(policy, build, in_flig
     assert list(map(describe, sampler.sample_together(REQUESTS[::-1]))) == alone[::-1]
 
 
-@pytest.mark.parametrize(("in_flight", "rows"), [(10_000, [16, 4]), (200, [12, 4, 4])])
+@pytest.mark.parametrize(("in_flight", "rows"), [(10_000, [16, 4]), (200, [10, 6, 4])])
 def test_generate_gets_as_many_rows_as_fit(policy, monkeypatch, in_flight, rows):
     seen, generate = [], policy.generate
     monkeypatch.setattr(policy, "generate", lambda **named: seen.append(len(named["input_ids"])) or generate(**named))
@@ -76,13 +76,11 @@ def test_generate_gets_as_many_rows_as_fit(policy, monkeypatch, in_flight, rows)
     assert seen == rows
 
 
-def test_top_p_and_temperature_are_those_of_generate(policy):
-    [group] = build_transformers(policy).sample(SUMS[:1], 8, 5, SamplingOptions(0.7, 0.8))
-    prompt = torch.tensor([group[0].prompt_ids] * 8)
-    torch.manual_seed(derive_seed(5, "chunk", 0))
-    drawn = policy.generate(prompt, do_sample=True, temperature=0.7, top_p=0.8, top_k=0, max_new_tokens=8)
-    for rollout, row in zip(group, drawn[:, prompt.shape[1] :].tolist(), strict=True):
-        assert list(rollout.response_ids) == row[: len(rollout.response_ids)]
+def test_top_p_and_temperature_keep_the_tokens_that_generate_keeps(policy):
+    [group] = build_transformers(policy).sample(SUMS[:1], 2000, 5, SamplingOptions(0.7, 0.3, max_tokens=1))
+    prompt = torch.tensor([group[0].prompt_ids])
+    [kept] = TopPLogitsWarper(0.3)(prompt, policy(prompt).logits[:, -1] / 0.7).isfinite()
+    assert {rollout.response_ids[0] for rollout in group} == set(kept.nonzero()[:, 0].tolist())
 
 
 def share(policy, monkeypatch, requests, max_waiting=100):

@@ -7,11 +7,11 @@ import pytest
 import torch
 
 from minrl.config import ModelConfig, RolloutConfig
+from minrl.config.sampling import GREEDY
 from minrl.core.errors import ConfigError
 from minrl.core.rollout import Problem, Rollout
-from minrl.core.seeds import derive_seed
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy, load_tokenizer
-from minrl.trainer.sampling.transformers_sampler import TransformersSampler
+from tests.hot_path import build_transformers
 
 EOS = 1
 (SECOND,) = build_character_tokenizer()(";")[
@@ -32,7 +32,7 @@ def written_model(folder: Path, **generation: object) -> Path:
 
 
 def sampled(folder: Path, config: RolloutConfig = ROLLOUT) -> list[Rollout]:
-    generator = TransformersSampler(load_policy(folder, torch.float32), load_tokenizer(folder), config)
+    generator = build_transformers(load_policy(folder, torch.float32), load_tokenizer(folder), config)
     [group] = generator.sample([PROBLEM], N, SEED)
     return group
 
@@ -47,17 +47,11 @@ def rollouts(model: Path) -> list[Rollout]:
     return sampled(model)
 
 
-def test_responses_are_those_of_the_models_own_generate(model: Path, rollouts: list[Rollout]) -> None:
+def test_greedy_responses_are_those_of_the_models_own_generate(model: Path) -> None:
     policy, tokenizer = load_policy(model, torch.float32), load_tokenizer(model)
-    torch.manual_seed(derive_seed(SEED, "chunk", 0))
-    prompt = tokenizer([PROBLEM.prompt], return_tensors="pt")
-    drawn = policy.generate(
-        **prompt, do_sample=True, temperature=1.0, top_k=0, top_p=1.0, max_new_tokens=30, num_return_sequences=N
-    )[:, prompt["input_ids"].shape[1] :]
-    for rollout, row in zip(rollouts, drawn.tolist(), strict=True):
-        length = len(rollout.response_ids)
-        assert list(rollout.response_ids) == row[:length]
-        assert set(row[length:]) <= {0}, "generate pads from where it has stopped"
+    [[rollout]] = build_transformers(policy, tokenizer, ROLLOUT).sample([PROBLEM], 1, SEED, GREEDY)
+    [expected] = policy.generate(torch.tensor([rollout.prompt_ids]), do_sample=False, max_new_tokens=30).tolist()
+    assert list(rollout.sequence) == expected
 
 
 def test_no_response_runs_past_either_end_and_both_are_a_stop(rollouts: list[Rollout]) -> None:
@@ -86,7 +80,7 @@ def test_no_other_setting_of_the_model_shapes_the_samples(rollouts: list[Rollout
 def test_the_settings_of_the_model_are_its_own_again_after_sampling(model: Path) -> None:
     policy = load_policy(model, torch.float32)
     before = policy.generation_config.to_dict()
-    generator = TransformersSampler(policy, load_tokenizer(model), ROLLOUT)
+    generator = build_transformers(policy, load_tokenizer(model), ROLLOUT)
     generator.sample([PROBLEM], 2, seed=0)
     assert policy.generation_config.to_dict() == before
 
@@ -98,13 +92,13 @@ def test_a_tokenizer_that_cannot_pad_changes_nothing(rollouts: list[Rollout], tm
     tokenizer.save_pretrained(folder)
     assert load_tokenizer(folder).pad_token_id is None
     assert [r.response_ids for r in sampled(folder)] == [r.response_ids for r in rollouts]
-    generator = TransformersSampler(load_policy(folder, torch.float32), load_tokenizer(folder), ROLLOUT)
+    generator = build_transformers(load_policy(folder, torch.float32), load_tokenizer(folder), ROLLOUT)
     longer = Problem("longer", "100+100+100=", "300", "set", "level")
     assert [len(group) for group in generator.sample([PROBLEM, longer], 2, SEED)] == [2, 2]
 
 
 def test_a_prompt_beyond_the_positions_of_the_model_is_named(model: Path) -> None:
-    generator = TransformersSampler(load_policy(model, torch.float32), load_tokenizer(model), ROLLOUT)
+    generator = build_transformers(load_policy(model, torch.float32), load_tokenizer(model), ROLLOUT)
     long = Problem("long", "1" * 35, "", "set", "level")
     with pytest.raises(ConfigError, match=r"problem long, has 35 tokens, and the 64 positions of .* leave 34 after"):
         generator.sample([PROBLEM, long], 1, SEED)

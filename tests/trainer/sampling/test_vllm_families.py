@@ -37,7 +37,7 @@ def test_vllm_has_the_log_probabilities_of_the_trained_policy(name, tmp_path):
             )
             update_once(engine, lr=1e-2)
             assert distance(engine, sample(generator)) > 1e-2
-            generator.load_weights(engine.weights())
+            generator.backend.load_weights(engine.weights())
             assert distance(engine, sample(generator)) < 1e-5
 
 
@@ -91,13 +91,16 @@ def test_vllm_serves_a_saved_adapter_with_its_own_lora(tmp_path, monkeypatch):
     config = compose([f"model.path={base}", "rollout=vllm", "engine.dtype=bfloat16", "rollout.max_response_length=12"])
     expected = load_declared_class(policy)(torch.tensor([tokens])).logits[0, -1].log_softmax(-1).tolist()
     gaps = []
-    with closing(build_sampler(config, base, None, CPU, prompt_tokens=32)) as sampler, sampler._engine._isolation():
+    with (
+        closing(build_sampler(config, base, None, CPU, prompt_tokens=32)) as sampler,
+        sampler.backend._engine._isolation(),
+    ):
         from vllm import SamplingParams
         from vllm.lora.request import LoRARequest
 
         params = SamplingParams(max_tokens=1, logprobs=128, detokenize=False)
         for request in (LoRARequest("trained", 1, str(policy / "adapter")), None):
-            [result] = sampler._engine._llm.generate({"prompt_token_ids": tokens}, params, lora_request=request)
+            [result] = sampler.backend._engine._llm.generate({"prompt_token_ids": tokens}, params, lora_request=request)
             [logprobs] = result.outputs[0].logprobs
             gaps.append(max(abs(entry.logprob - expected[token]) for token, entry in logprobs.items()))
     assert gaps[0] < 0.02 < 0.1 < gaps[1]

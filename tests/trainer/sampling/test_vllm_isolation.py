@@ -21,9 +21,10 @@ from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
 from minrl.trainer.recording.checkpoint import TrialProgress
-from minrl.trainer.sampling.vllm_sampler import VllmSampler
+from minrl.trainer.sampling.sampler import Sampler
 from minrl.trainer.step.sync_check import check_sampler_sync
 from tests import vllm_on_cpu
+from tests.hot_path import build_vllm
 
 pytestmark = pytest.mark.vllm
 
@@ -40,8 +41,8 @@ def written_base(folder: Path, shape: ModelConfig) -> Path:
     return folder
 
 
-def started(base: Path, config: RolloutConfig = ROLLOUT) -> VllmSampler:
-    return VllmSampler(base, build_character_tokenizer(), TrialConfig(rollout=config), torch.float32, prompt_tokens=20)
+def started(base: Path, config: RolloutConfig = ROLLOUT) -> Sampler:
+    return build_vllm(base, TrialConfig(rollout=config), prompt_tokens=20)
 
 
 def engine_of(base: Path) -> TorchEngine:
@@ -93,7 +94,7 @@ def test_the_groups_of_an_engine_with_two_ranks_stay_as_they_are(base: Path) -> 
         dist.init_process_group("gloo", store=store, rank=0, world_size=2)
         generator = started(base)
         assert ranks_there() == 2
-        generator.load_weights(gathered(engine_of(base).weights()))
+        generator.backend.load_weights(gathered(engine_of(base).weights()))
         assert len(generator.sample(PROBLEMS, 2, seed=0)) == len(PROBLEMS)
         assert ranks_there() == 2
         generator.close()
@@ -137,7 +138,7 @@ def test_llama_weights_are_synced_too(tmp_path: Path) -> None:
             assert check_sampler_sync(rollouts, scores, progress)[keys.SYNC_LOGPROB_DIFF_MEAN] < 1e-4
             samples = tuple(TrainingSample(i, rollout, 1.0 if i % 3 else -1.0) for i, rollout in enumerate(rollouts))
             engine.update(MiniBatch(samples, (1,) * len(samples)), scores, AlgorithmConfig(), lr=2e-3)
-            generator.load_weights(engine.weights())
+            generator.backend.load_weights(engine.weights())
     finally:
         generator.close()
 

@@ -15,7 +15,7 @@ from minrl.trainer.models.build import build_character_tokenizer, build_model, l
 from minrl.trainer.models.lora import iter_policy_weights
 from minrl.trainer.sampling import vllm_engine
 from minrl.trainer.sampling.vllm_reuse import keep_vllm_running, release_engine, take_kept_engine
-from minrl.trainer.sampling.vllm_sampler import VllmSampler
+from tests.hot_path import build_vllm
 
 PROBLEMS = [Problem(f"p{index}", f"{index}+7=", "", "set", "level") for index in range(2)]
 
@@ -74,7 +74,7 @@ def test_the_next_model_gets_none_of_the_weights_and_ends_of_the_last(tmp_path, 
         model.save_pretrained(tmp_path / name)
 
     def open_sampler(name):
-        return closing(VllmSampler(tmp_path / name, tokenizer, config, torch.float32, prompt_tokens=20))
+        return closing(build_vllm(tmp_path / name, config, prompt_tokens=20))
 
     with open_sampler("second") as alone:
         expected = alone.sample(PROBLEMS, 2, 0)
@@ -82,12 +82,14 @@ def test_the_next_model_gets_none_of_the_weights_and_ends_of_the_last(tmp_path, 
         with open_sampler("first") as first:
             assert {len(rollout.response_ids) for group in first.sample(PROBLEMS, 2, 0) for rollout in group} == {1}
         with open_sampler("second") as second:
-            assert second._engine is first._engine
+            assert second.backend._engine is first.backend._engine
             with pytest.raises(SyncError, match="was not given them again"):
                 second.sample(PROBLEMS, 2, 0)
-            second.load_weights(iter_policy_weights(load_policy(tmp_path / "second", torch.float32)))
+            second.backend.load_weights(iter_policy_weights(load_policy(tmp_path / "second", torch.float32)))
             assert second.sample(PROBLEMS, 2, 0) == expected
-            monkeypatch.setattr(second._engine._llm.llm_engine, "step", Mock(side_effect=RuntimeError("out of memory")))
+            monkeypatch.setattr(
+                second.backend._engine._llm.llm_engine, "step", Mock(side_effect=RuntimeError("out of memory"))
+            )
             with pytest.raises(RuntimeError):
                 second.sample(PROBLEMS, 2, 0)
-        assert not hasattr(second._engine, "_llm"), "its requests are still there, so it has ended"
+        assert not hasattr(second.backend._engine, "_llm"), "its requests are still there, so it has ended"

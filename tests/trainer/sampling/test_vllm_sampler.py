@@ -4,6 +4,7 @@ import json
 import random
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from copy import copy
 from dataclasses import dataclass, replace
 from pathlib import Path
 from unittest import mock
@@ -23,11 +24,10 @@ from minrl.trainer.models.build import build_character_tokenizer, build_model, l
 from minrl.trainer.models.lora import add_lora_adapters
 from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.sampling import SampleRequest
-from minrl.trainer.sampling.transformers_sampler import TransformersSampler
+from minrl.trainer.sampling.sampler import Sampler
 from minrl.trainer.sampling.vllm_limits import check_vllm_architecture
-from minrl.trainer.sampling.vllm_sampler import VllmSampler
-from minrl.trainer.sampling.weight_reloading import WeightReloadingSampler
 from minrl.trainer.step.sync_check import check_sampler_sync
+from tests.hot_path import build_transformers, build_vllm
 from tests.vllm_on_cpu import CPU_OPTIONS
 
 pytestmark = pytest.mark.vllm
@@ -47,7 +47,7 @@ FEW = PROBLEMS[:3]  # each sampled token takes 10 ms
 class Pair:
     """A generator and an engine that began with the same base."""
 
-    generator: VllmSampler
+    generator: Sampler
     engine: TorchEngine
 
     def sampled(self, seed: int = 0, problems: Sequence[Problem] = FEW, n: int = 2) -> list[Rollout]:
@@ -93,11 +93,9 @@ def ends_in(base: Path) -> set[int]:
     return set(json.loads((base / "generation_config.json").read_text())["eos_token_id"])
 
 
-def started(base: Path) -> VllmSampler:
+def started(base: Path) -> Sampler:
     with mock.patch.dict(CPU_OPTIONS, kv_cache_memory_bytes=CACHE_BLOCKS * 32 * 1024):
-        return VllmSampler(
-            base, build_character_tokenizer(), TrialConfig(rollout=ROLLOUT), torch.float32, PROMPT_TOKENS
-        )
+        return build_vllm(base, TrialConfig(rollout=ROLLOUT), PROMPT_TOKENS)
 
 
 def engine_of(base: Path) -> TorchEngine:
@@ -111,7 +109,7 @@ def base(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def shared(base: Path) -> Iterator[VllmSampler]:
+def shared(base: Path) -> Iterator[Sampler]:
     """One start for all tests that need it; its weights are set by each."""
     generator = started(base)
     yield generator
@@ -119,9 +117,9 @@ def shared(base: Path) -> Iterator[VllmSampler]:
 
 
 @pytest.fixture
-def pair(base: Path, shared: VllmSampler) -> Pair:
+def pair(base: Path, shared: Sampler) -> Pair:
     engine = engine_of(base)
-    shared.load_weights(engine.weights())
+    shared.backend.load_weights(engine.weights())
     return Pair(shared, engine)
 
 
@@ -150,10 +148,10 @@ def test_vllm_the_embedded_sampler_and_transformers_itself_stop_at_the_same_toke
     policy = load_policy(base, torch.float32)
     with torch.no_grad():
         policy.get_parameter("model.norm.weight").mul_(1000)
-    pair.generator.load_weights(
+    pair.generator.backend.load_weights(
         (name, weight.detach()) for name, weight in policy.named_parameters(remove_duplicate=False)
     )
-    embedded = TransformersSampler(policy, build_character_tokenizer(), ROLLOUT)
+    embedded = build_transformers(policy, build_character_tokenizer(), ROLLOUT)
     by_vllm, by_embedded = (
         [group[0].response_ids for group in generator.sample(PROBLEMS, 1, seed=0)]
         for generator in (pair.generator, embedded)
@@ -220,7 +218,7 @@ def assert_says_the_same(pair: Pair, groups: Sequence[Sequence[Rollout]]) -> Non
 
 @pytest.mark.parametrize(("number", "length"), [(5, 46), (1, 450), (3, 500)])
 def test_split_prompts_give_the_same_responses_with_asynchronous_scheduling(pair: Pair, number, length) -> None:
-    scheduling = pair.generator._engine._llm.llm_engine.vllm_config.scheduler_config
+    scheduling = pair.generator.backend._engine._llm.llm_engine.vllm_config.scheduler_config
     assert scheduling.async_scheduling
     assert scheduling.enable_chunked_prefill
     assert number * length > scheduling.max_num_batched_tokens
@@ -234,7 +232,7 @@ def test_split_prompts_give_the_same_responses_with_asynchronous_scheduling(pair
 def test_responses_that_outgrow_the_cache_are_drawn_all_the_same(pair: Pair) -> None:
     """The prompts fill the cache, and each response needs another block. So some must begin again."""
     problems = texts(CACHE_BLOCKS // 2 + 4, 62)
-    scheduler = pair.generator._engine._llm.llm_engine.engine_core.engine_core.scheduler
+    scheduler = pair.generator.backend._engine._llm.llm_engine.engine_core.engine_core.scheduler
     with mock.patch.object(scheduler, "_preempt_request", wraps=scheduler._preempt_request) as preempt:
         groups = pair.generator.sample(problems, 1, 4, SamplingOptions(stops=False))
     assert preempt.called
@@ -256,25 +254,25 @@ def test_sampler_and_engine_agree_after_each_weight_sync(pair: Pair) -> None:
         pair.update(rollouts)
         moved = torch.cat(list(pair.engine.score(rollouts).logprobs)) - torch.cat(list(before))
         assert moved.abs().mean() > 1e-3, "an update that changes nothing would test nothing"
-        pair.generator.load_weights(pair.engine.weights())
+        pair.generator.backend.load_weights(pair.engine.weights())
     assert progress.sync_floor is not None
     assert progress.sync_floor < 1e-5
 
 
 @pytest.mark.release
-def test_adapters_are_synced_merged(shared: VllmSampler, base: Path) -> None:
+def test_adapters_are_synced_merged(shared: Sampler, base: Path) -> None:
     pytest.importorskip("peft")
     policy, progress = load_policy(base, torch.float32), TrialProgress()
     add_lora_adapters(policy, ModelConfig(lora_rank=4), seed=0)
     engine = TorchEngine(policy, None, EngineConfig(), OptimConfig(), ROLLOUT.max_response_length, CPU)
-    shared.load_weights(engine.weights())
+    shared.backend.load_weights(engine.weights())
     pair = Pair(shared, engine)
     for number in range(3):
         assert pair.compared(progress, number)[keys.SYNC_LOGPROB_DIFF_MEAN] < 1e-4
         pair.update(pair.sampled(number))
         with pytest.raises(SyncError, match="does not sample from the trained weights"):
             pair.compared(progress, number)
-        shared.load_weights(engine.weights())
+        shared.backend.load_weights(engine.weights())
     assert pair.compared(progress)[keys.SYNC_LOGPROB_DIFF_MEAN] < 1e-4
 
 
@@ -284,7 +282,7 @@ def test_the_sync_check_fails_if_weights_are_not_copied(pair: Pair) -> None:
     pair.update(pair.sampled())
     with pytest.raises(SyncError, match="does not sample from the trained weights"):
         pair.compared(progress)
-    pair.generator.load_weights(pair.engine.weights())
+    pair.generator.backend.load_weights(pair.engine.weights())
     pair.compared(progress)
 
 
@@ -292,7 +290,9 @@ def test_a_tied_head_that_is_left_out_is_found_at_once(pair: Pair) -> None:
     pair.update(pair.sampled())
     weights = dict(pair.engine.weights())
     with pytest.raises(SyncError, match="lm_head"):
-        pair.generator.load_weights((name, weight) for name, weight in weights.items() if name != "lm_head.weight")
+        pair.generator.backend.load_weights(
+            (name, weight) for name, weight in weights.items() if name != "lm_head.weight"
+        )
 
 
 @pytest.mark.parametrize(
@@ -307,14 +307,14 @@ def test_one_weight_that_does_not_arrive_is_found_although_it_differs_by_one_bit
     """The log-probabilities could not show this."""
     old = {name: weight.clone() for name, weight in pair.engine.weights()}
     new = {name: weight.nextafter(weight + 1) for name, weight in old.items()}
-    outside = pair.generator._engine._isolation.iter_with_trainer_groups
+    outside = pair.generator.backend._engine._isolation.iter_with_trainer_groups
 
     def losing_one(weights):
         return outside((name, old[name] if name.endswith(stale) else weight) for name, weight in weights)
 
-    monkeypatch.setattr(pair.generator._engine._isolation, "iter_with_trainer_groups", losing_one)
+    monkeypatch.setattr(pair.generator.backend._engine._isolation, "iter_with_trainer_groups", losing_one)
     with pytest.raises(SyncError) as raised:
-        pair.generator.load_weights(new.items())
+        pair.generator.backend.load_weights(new.items())
     assert str(raised.value).endswith(named)
 
 
@@ -329,20 +329,22 @@ def test_a_sampler_that_sleeps_gets_its_weights_before_each_call(pair, monkeypat
     """vLLM cannot sleep on a CPU. Here falling asleep destroys the weights, as it does on a GPU."""
     generator, calls = pair.generator, []
     pair.update(pair.sampled())
-    generator.load_weights(pair.engine.weights())
+    generator.backend.load_weights(pair.engine.weights())
     expected = generator.sample(FEW, 1, 0)
 
     def sleep(level):
         calls.append(level)
-        generator._engine._llm.apply_model(lambda model: [weight.data.zero_() for weight in model.parameters()])
+        generator.backend._engine._llm.apply_model(lambda model: [weight.data.zero_() for weight in model.parameters()])
 
-    monkeypatch.setattr(generator, "_sleeps", True)
-    monkeypatch.setattr(generator._engine, "_asleep", set())
-    monkeypatch.setattr(generator._engine._llm, "sleep", sleep)
-    monkeypatch.setattr(generator._engine._llm, "wake_up", lambda tags: calls.extend(tags))
-    reloading = WeightReloadingSampler(generator, pair.engine.weights)
-    assert [reloading.sample(FEW, 1, 0) for _ in range(2)] == [expected] * 2
-    assert reloading.sample([], 2, 0) == []
+    backend = generator.backend
+    monkeypatch.setattr(backend, "_sleeps", True)
+    monkeypatch.setattr(backend._engine, "_asleep", set())
+    monkeypatch.setattr(backend._engine._llm, "sleep", sleep)
+    monkeypatch.setattr(backend._engine._llm, "wake_up", lambda tags: calls.extend(tags))
+    following = copy(generator)
+    following.follow(pair.engine)
+    assert [following.sample(FEW, 1, 0) for _ in range(2)] == [expected] * 2
+    assert following.sample([], 2, 0) == []
     assert calls == [2, "weights", "kv_cache", 2, "weights", "kv_cache", 2]
     with pytest.raises(SyncError, match="discarded"):
         generator.sample(FEW, 1, 0)
@@ -355,7 +357,7 @@ def test_no_prefix_of_earlier_weights_is_used_again(pair: Pair) -> None:
         [group] = pair.generator.sample([problem], 3, seed=number)
         assert check_sampler_sync(group, pair.engine.score(group), progress)[keys.SYNC_LOGPROB_DIFF_MEAN] < 1e-4
         pair.update(group)
-        pair.generator.load_weights(pair.engine.weights())
+        pair.generator.backend.load_weights(pair.engine.weights())
 
 
 def test_a_prompt_that_is_too_long_is_named(pair: Pair) -> None:

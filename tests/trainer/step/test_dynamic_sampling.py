@@ -35,7 +35,7 @@ class Lab:
 
     asked: list[tuple[list[int], int]] = field(default_factory=list)
 
-    def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
+    def sample(self, problems: Sequence[Problem], n: int, seed: int, sampling=None) -> list[list[Rollout]]:
         self.asked.append(([int(problem.id) for problem in problems], seed))
         return [[Rollout(p, i, (1,), (9,) * (int(p.id) + 1), str(i), "stop") for i in range(n)] for p in problems]
 
@@ -138,7 +138,7 @@ class Coin(Lab):
 
     rate: float = 0.5
 
-    def sample(self, problems, n, seed):
+    def sample(self, problems, n, seed, sampling=None):
         self.asked.append(([int(problem.id) for problem in problems], seed))
         return [[Rollout(p, i, (1,), (9,), str(i), "stop") for i in range(n)] for p in problems]
 

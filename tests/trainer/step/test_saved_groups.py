@@ -9,6 +9,7 @@ import pytest
 import torch
 
 from minrl.config import TrialConfig
+from minrl.core import keys
 from minrl.records.directory import TrialRecord
 from minrl.records.samples import read_parquet_rows
 from minrl.records.tracking.contents import read_groups_table
@@ -100,6 +101,15 @@ def test_saving_changes_neither_the_weights_nor_the_trial(grpo: TrialRecord, tra
     assert not (without.path / "groups").exists()
     assert policy(without) == policy(grpo)
     assert is_same_recipe(build_recipe(without.config()), build_recipe(grpo.config()))
+
+
+def test_saved_ratios_have_the_extremes_that_the_step_logs(train: Train) -> None:
+    record = train("algorithm=grpo", "trainer.steps=1", "trainer.record_groups=8")
+    rows, metrics = read_groups(record), list(record.metric_lines())[-1].metrics
+    ratios = [ratio for row in rows for ratio in row["token_ratios"]]
+    assert all(len(row["token_ratios"]) == row["tokens"] for row in rows)
+    assert (min(ratios), max(ratios)) == pytest.approx((metrics[keys.ACTOR_RATIO_MIN], metrics[keys.ACTOR_RATIO_MAX]))
+    assert min(ratios) < 1 < max(ratios)
 
 
 def test_a_repeated_step_is_saved_once(grpo: TrialRecord, tmp_path: Path, bases_dir: Path) -> None:

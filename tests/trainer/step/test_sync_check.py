@@ -118,11 +118,13 @@ def test_a_sampler_without_logprobs_is_not_compared() -> None:
 def test_only_rows_that_the_engine_scored_are_compared() -> None:
     drawn = samples((-1.0,), (-2.0,), (-3.0,))
     found = check_sampler_sync(
-        drawn, replace(scores((-1.00002,), (-2.0,), (-3.0,)), told=frozenset({1, 2})), TrialProgress()
+        drawn, replace(scores((-1.00002,), (-2.0,), (-3.0,)), from_sampler=frozenset({1, 2})), TrialProgress()
     )
     assert found[keys.SYNC_LOGPROB_DIFF_MEAN] == pytest.approx(2e-5, rel=0.02), "not a third of it"
     with pytest.raises(SyncError):
-        check_sampler_sync(drawn, replace(scores((-1.5,), (-2.0,), (-3.0,)), told=frozenset({1, 2})), TrialProgress())
+        check_sampler_sync(
+            drawn, replace(scores((-1.5,), (-2.0,), (-3.0,)), from_sampler=frozenset({1, 2})), TrialProgress()
+        )
 
 
 def test_the_floor_survives_a_checkpoint(tmp_path: Path) -> None:

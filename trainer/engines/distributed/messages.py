@@ -42,7 +42,7 @@ class _MessagePickler(pickle.Pickler):
             fields = value.logprobs, value.entropies, value.ref_logprobs, value.values
             return Scores, (
                 *(_TensorList(rows) if rows and all(map(_is_plain_cpu_tensor, rows)) else rows for rows in fields),
-                value.told,
+                value.from_sampler,
             )
         if type(value) is _TensorList:
             return _split_into_tensors, (torch.cat(list(value.rows)).numpy(), [row.shape[0] for row in value.rows])

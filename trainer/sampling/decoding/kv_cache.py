@@ -60,6 +60,6 @@ class KVCache:
         sums, *_ = torch.embedding_bag(vectors, *indices, per_sample_weights=weights.flatten())
         return sums.view(len(weights), -1, vectors.shape[-1])
 
-    def move(self, sources: Tensor, targets: Tensor, reach: int) -> None:
-        """Copies the first `reach` positions of rows `sources` to rows `targets`, in all layers."""
-        self._keys_values[:, :, targets, :, :reach] = self._keys_values[:, :, sources, :, :reach]
+    def move(self, sources: Tensor, targets: Tensor, max_length: int) -> None:
+        """Copies the first `max_length` positions of rows `sources` to rows `targets`, in all layers."""
+        self._keys_values[:, :, targets, :, :max_length] = self._keys_values[:, :, sources, :, :max_length]

@@ -1,7 +1,7 @@
 """A decoder of the Llama family as plain tensor operations, so that a step has no overhead from modules.
 
-The formulas are those of transformers' `LlamaModel` and `Qwen2Model`: RMSNorm before attention and MLP, rotary
-positions, grouped queries, and a gated SiLU. Projections of the same input are combined into one.
+The formulas are those of transformers' Llama, Qwen2 and Qwen3: RMSNorm before attention and MLP, rotary positions,
+grouped queries, and a gated SiLU. Projections of the same input are combined into one.
 `find_unsupported_reason` checks that a model has exactly this form.
 """
 
@@ -16,14 +16,13 @@ from torch.nn import functional
 from transformers import PreTrainedModel
 
 from minrl.trainer.models.adapter_weights import LoraAdapter, linear_with_adapter, stack_adapters
-from minrl.trainer.models.config_files import has_sliding_window
 from minrl.trainer.models.cpu_kernels import multiply_by_weight, pack_weight
+from minrl.trainer.models.family import get_family
 from minrl.trainer.models.lora import get_weight_and_adapter, is_lora_layer
 from minrl.trainer.models.prefix_tree import build_prefix_tree
 from minrl.trainer.models.tree_attention import attend_to_ancestors, build_row_layout
 from minrl.trainer.sampling.decoding.kv_cache import KVCache
 
-MODEL_TYPES = ("llama", "qwen2")
 ROPE_TYPES = ("default", "linear", "llama3", "yarn")  # types whose frequencies do not depend on the length of the text
 
 
@@ -59,7 +58,7 @@ class DecoderLayerWeights:
     """The weights of one layer.
 
     qkv: [(Hq + 2 Hkv) d, H], out: [H, Hq d], gate_up: [2 I, H], down: [H, I], norms: [H]. In each query and key head,
-    values that are rotated together are next to each other.
+    values that are rotated together are next to each other. of_heads: Qwen3's norms of these, [Hq + Hkv, d].
     """
 
     before_attention: Tensor
@@ -68,19 +67,16 @@ class DecoderLayerWeights:
     before_mlp: Tensor
     gate_up: FusedLinear
     down: FusedLinear
+    of_heads: Tensor | None
 
 
 def find_unsupported_reason(model: PreTrainedModel) -> str | None:
     """Why `NativeDecoder` does not support `model`, or None if it does."""
     config = model.config
-    if config.model_type not in MODEL_TYPES:
-        return f"it is a {config.model_type}, neither of {' and '.join(MODEL_TYPES)}"
+    if not get_family(config.to_dict()).decodes_natively:
+        return f"the layers of this {config.model_type} are not like Llama's"
     if config.rope_parameters["rope_type"] not in ROPE_TYPES:
         return f"its rotary positions are of the kind {config.rope_parameters['rope_type']!r}"
-    if has_sliding_window(config.to_dict()):
-        return "its attention slides"
-    if config.hidden_act != "silu":
-        return f"its activation is {config.hidden_act}"
     for name, module in model.named_modules():
         if name.endswith("_proj") and type(module) is not nn.Linear and not is_lora_layer(module):
             return f"{name} is a {type(module).__name__}, no plain layer"
@@ -138,19 +134,19 @@ class NativeDecoder:
 
         return self._forward(tokens, self._rotations[depths], attend)[nodes[:, -1]]
 
-    def step(self, tokens: Tensor, position_ids: Tensor, cache: KVCache, reach: int) -> Tensor:
+    def step(self, tokens: Tensor, position_ids: Tensor, cache: KVCache, max_length: int) -> Tensor:
         """[R, H]: the states after one more token per row.
 
-        `tokens` [R] are at positions `position_ids` [R], all below `reach`.
+        `tokens` [R] are at positions `position_ids` [R], all below `max_length`.
         """
         rows = len(tokens)
-        is_future = torch.arange(reach, device=position_ids.device) > position_ids[:, None]
-        mask = torch.zeros(rows, 1, 1, reach, dtype=self.dtype, device=position_ids.device)
+        is_future = torch.arange(max_length, device=position_ids.device) > position_ids[:, None]
+        mask = torch.zeros(rows, 1, 1, max_length, dtype=self.dtype, device=position_ids.device)
         mask = mask.masked_fill_(is_future[:, None, None], -torch.inf)
         write_indices = cache.compute_write_indices(position_ids)
         value_indices = None
         if self.dtype is torch.float32 and not mask.is_cuda:
-            value_indices = cache.compute_value_indices(rows, self.heads // self.kv_heads, reach)
+            value_indices = cache.compute_value_indices(rows, self.heads // self.kv_heads, max_length)
 
         def attend(layer_index: int, queries: Tensor, keys_values: Tensor) -> Tensor:
             """Treats the queries of a group like a sequence, because all of them use the same keys.
@@ -158,7 +154,7 @@ class NativeDecoder:
             So no keys are copied. For so few float32 queries on a CPU, separate operations are faster than torch's
             fused kernel. Other types need that kernel, which computes scores in float32.
             """
-            keys, values = cache.append(layer_index, write_indices, keys_values, reach)
+            keys, values = cache.append(layer_index, write_indices, keys_values, max_length)
             queries = queries.unflatten(1, (self.kv_heads, -1))
             if value_indices is None:
                 return functional.scaled_dot_product_attention(queries, keys, values, mask, scale=1.0).flatten(1, 2)
@@ -180,7 +176,7 @@ class NativeDecoder:
         rotations = rotations[:, None] * self._scales
         for layer_index, layer in enumerate(self.layers):
             qkv = layer.qkv(self._rms_norm(states, layer.before_attention))
-            qkv = self._apply_rope(qkv.view(*tokens.shape, -1, self.head_dim), rotations)
+            qkv = self._apply_rope(qkv.view(*tokens.shape, -1, self.head_dim), rotations, layer.of_heads)
             attended = attend(layer_index, qkv[..., : self.heads, :], qkv[..., self.heads :, :])
             states += layer.out(attended.reshape(*tokens.shape, -1))
             gate_up = layer.gate_up(self._rms_norm(states, layer.before_mlp))
@@ -188,10 +184,12 @@ class NativeDecoder:
             states += layer.down(functional.silu(gate).mul_(up))
         return self._rms_norm(states, self.norm)
 
-    def _apply_rope(self, qkv: Tensor, rotations: Tensor) -> Tensor:
+    def _apply_rope(self, qkv: Tensor, rotations: Tensor, norms: Tensor | None) -> Tensor:
         """Rotates the queries and keys in `qkv` in place. A rotation is a product of complex numbers, in float32."""
         queries_keys = qkv[..., : len(self._scales), :]
         upcast = queries_keys.float()
+        if norms is not None:
+            upcast.mul_(upcast.square().mean(-1, keepdim=True).add_(self.eps).rsqrt_()).mul_(norms)
         torch.view_as_complex(upcast.unflatten(-1, (-1, 2))).mul_(rotations)
         if upcast.dtype is not qkv.dtype:
             queries_keys.copy_(upcast)
@@ -209,6 +207,11 @@ class NativeDecoder:
 def _extract_layer_weights(layer: Any, dtype: torch.dtype, order: Tensor) -> DecoderLayerWeights:
     """The weights of one layer. `order` is the new order of the rows of queries, keys and values."""
     attention, mlp = layer.self_attn, layer.mlp
+    of_heads = None
+    if hasattr(attention, "q_norm"):
+        norms = ((attention.q_norm, attention.q_proj), (attention.k_norm, attention.k_proj))
+        weights = torch.cat([norm.weight.repeat(linear.out_features // attention.head_dim) for norm, linear in norms])
+        of_heads = weights.detach()[order[: len(weights)]].float().view(-1, attention.head_dim)
     return DecoderLayerWeights(
         before_attention=layer.input_layernorm.weight.detach().float(),
         qkv=FusedLinear((attention.q_proj, attention.k_proj, attention.v_proj), dtype, order),
@@ -216,4 +219,5 @@ def _extract_layer_weights(layer: Any, dtype: torch.dtype, order: Tensor) -> Dec
         before_mlp=layer.post_attention_layernorm.weight.detach().float(),
         gate_up=FusedLinear((mlp.gate_proj, mlp.up_proj), dtype),
         down=FusedLinear((mlp.down_proj,), dtype),
+        of_heads=of_heads,
     )

@@ -6,37 +6,38 @@ from typing import Any
 
 import numpy as np
 import torch
-from numpy.random import Generator, Philox
 from torch import Tensor
 
-from minrl.config.sampling import DEFAULT_SAMPLING, SamplingOptions
+from minrl.config.sampling import SamplingOptions
 from minrl.trainer.models.packing import pack_by_token_budget
+from minrl.trainer.sampling.backend import SampledTokens, TokenRequest
+from minrl.trainer.sampling.decoding.draw import MAX_LOGITS, draw_seeded_uniforms, draw_with_each_sampling
 from minrl.trainer.sampling.decoding.kv_cache import KVCache
 from minrl.trainer.sampling.decoding.network import NativeDecoder
-from minrl.trainer.sampling.multi_turn.stopping import StopCheck
 
 MAX_PREFILL_TOKENS = 16_384  # prompt tokens in one pass, including padding
-MAX_LOGITS = 2**24  # logits at once; with their float64 sums about 300 MiB
 
 
 @dataclass(slots=True)
 class DecodingResponse:
-    """One response that is being sampled: number `index` of its problem, of at most `limit` tokens.
+    """One response that is being sampled. `slot` holds its random numbers."""
 
-    `slot` holds its random numbers. `stop_check` can end it before an EOS token.
-    """
-
-    index: int
-    prompt: tuple[int, ...]
-    seed: int
-    limit: int
-    sampling: SamplingOptions = DEFAULT_SAMPLING
-    stop_check: StopCheck | None = None
+    request: TokenRequest
     tokens: list[int] = field(default_factory=list)
     logprobs: list[float] = field(default_factory=list)
     entropies: list[float] = field(default_factory=list)
     slot: int = 0
     is_stopped: bool = False
+
+    def append(self, token: int, logprob: float) -> bool:
+        """Returns whether this is its last token."""
+        self.tokens.append(token)
+        self.logprobs.append(logprob)
+        self.is_stopped = self.request.is_stopped_by(self.tokens)
+        return self.is_stopped or len(self.tokens) == self.request.limit
+
+    def to_answer(self) -> SampledTokens:
+        return SampledTokens(tuple(self.tokens), tuple(self.logprobs), self.is_stopped, tuple(self.entropies) or None)
 
 
 CacheRow = Sequence[DecodingResponse]  # responses with the same prompt and the same tokens so far
@@ -52,7 +53,6 @@ class DecodeScheduler:
     def __init__(
         self,
         network: NativeDecoder,
-        eos_ids: Sequence[int],
         at_once: int,
         positions: int,
         length: int,
@@ -60,7 +60,6 @@ class DecodeScheduler:
         entropies: bool,
     ) -> None:
         self._network = network
-        self._eos_ids = frozenset(eos_ids)
         self._max_responses = at_once
         self._length = length
         self._device = device
@@ -83,7 +82,7 @@ class DecodeScheduler:
     def run(self, groups: Sequence[CacheRow]) -> None:
         """Samples the tokens of all responses. Those of a group share a prompt, and start together if possible."""
         size = self._max_responses
-        self._samplings = list(dict.fromkeys(response.sampling for group in groups for response in group))
+        self._samplings = list(dict.fromkeys(response.request.sampling for group in groups for response in group))
         waiting = [group[i : i + size] for group in groups for i in range(0, len(group), size)][::-1]
         while waiting or self._rows:
             if waiting and self._should_admit(waiting):
@@ -109,15 +108,17 @@ class DecodeScheduler:
             for response in self._rows[-1]:
                 response.slot = self._free_slots.pop()
         admitted = [response for row in self._rows[first_new_row:] for response in row]
-        numbers = draw_seeded_uniforms([response.seed for response in admitted], self._length)
+        numbers = draw_seeded_uniforms([response.request.seed for response in admitted], self._length)
         slots = self._to_tensor([response.slot for response in admitted])
         self._uniforms[slots] = numbers.to(self._device)
-        self._sampling_indices[slots] = self._to_tensor([self._samplings.index(each.sampling) for each in admitted])
+        self._sampling_indices[slots] = self._to_tensor(
+            [self._samplings.index(each.request.sampling) for each in admitted]
+        )
         self._take(self._prefill(first_new_row), first_new_row)
 
     def _prefill(self, first: int) -> Tensor:
         """[P, H]: the last state of the prompt of each row from `first` on, in passes that fit in memory."""
-        prompts = [row[0].prompt for row in self._rows[first:]]
+        prompts = [row[0].request.prompt for row in self._rows[first:]]
         passes = pack_by_token_budget([len(prompt) for prompt in prompts], MAX_PREFILL_TOKENS)
         states = [
             self._network.prefill([prompts[i] for i in indices], self._cache, first + self._to_tensor(indices))
@@ -133,13 +134,9 @@ class DecodeScheduler:
         for row_index, (row, tokens, logprobs, *entropies) in enumerate(drawn, first):
             by_token: dict[int, list[DecodingResponse]] = {}
             for response, token, logprob in zip(row, tokens, logprobs, strict=False):  # shorter rows are padded
-                response.tokens.append(token)
-                response.logprobs.append(logprob)
                 if entropies:
                     response.entropies.append(entropies[0][0])
-                if response.stop_check is not None:
-                    response.is_stopped = response.stop_check(response.tokens)
-                if token in self._eos_ids or response.is_stopped or len(response.tokens) == response.limit:
+                if response.append(token, logprob):
                     self._free_slots.append(response.slot)
                 else:
                     by_token.setdefault(token, []).append(response)
@@ -152,26 +149,14 @@ class DecodeScheduler:
         slots = self._to_tensor([[each.slot for each in row] + [row[0].slot] * (widest - len(row)) for row in rows])
         uniform = self._uniforms[slots, self._to_tensor([len(row[0].tokens) for row in rows])[:, None]]
         rows_per_chunk = max(1, MAX_LOGITS // self._network.vocabulary_size)
-        chunks = zip(*(tensor.split(rows_per_chunk) for tensor in (states, uniform, slots)), strict=True)
-        parts = [self._sample_from_logits(self._network.logits(chunk), *others) for chunk, *others in chunks]
+        chunks = zip(
+            *(tensor.split(rows_per_chunk) for tensor in (states, uniform, self._sampling_indices[slots])), strict=True
+        )
+        parts = [
+            draw_with_each_sampling(self._network.logits(chunk), numbers, indices, self._samplings, self._entropies)
+            for chunk, numbers, indices in chunks
+        ]
         return [torch.cat(tensors).tolist() for tensors in zip(*parts, strict=True)]
-
-    def _sample_from_logits(self, logits: Tensor, uniform: Tensor, slots: Tensor) -> Sequence[Tensor]:
-        """`sample_next_tokens` for the responses in `slots` [R, K], each with its own temperature and top-p."""
-
-        def sample_rows(sampling: SamplingOptions, rows: Tensor | slice) -> tuple[Tensor, ...]:
-            shaped = apply_temperature_and_top_p(logits[rows], sampling)
-            return sample_next_tokens(shaped, uniform[rows], self._entropies, sampling.is_greedy)
-
-        if len(self._samplings) == 1:
-            return sample_rows(self._samplings[0], slice(None))
-        outputs = torch.zeros_like(slots), torch.zeros_like(slots, dtype=logits.dtype)
-        for index, sampling in enumerate(self._samplings):
-            has_sampling = self._sampling_indices[slots] == index
-            rows = has_sampling.any(1).nonzero()[:, 0]
-            for output, drawn in zip(outputs, sample_rows(sampling, rows), strict=True):
-                output[rows] = torch.where(has_sampling[rows], drawn, output[rows])
-        return outputs
 
     def _compact_rows(self, next_rows: Sequence[tuple[int, CacheRow]]) -> None:
         """Makes `next_rows` the active rows. Each comes with the row that has its keys and values.
@@ -198,55 +183,4 @@ class DecodeScheduler:
 
 def _row_length(row: CacheRow) -> int:
     """The number of positions that a row uses, after its last token has been processed."""
-    return len(row[0].prompt) + len(row[0].tokens)
-
-
-# --- draw -------------------------------------------------------------------------------------------------------------
-# Samples the next token of each response, with a random number that depends only on the response and the position.
-
-
-def draw_seeded_uniforms(seeds: Sequence[int], length: int) -> Tensor:
-    """Random numbers [R, length] in [0, 1), float64. Each row depends only on its response's seed.
-
-    They equal those of ``Generator(Philox(key=seed))``. Creating such an object for each seed would be slower, because
-    each would first ask the system for entropy.
-    """
-    bits = Philox(key=0)
-    generator = Generator(bits)
-    initial_state = bits.state
-    drawn = np.empty((len(seeds), length))
-    for row, seed in zip(drawn, seeds, strict=True):
-        initial_state["state"]["key"][0] = seed
-        bits.state = initial_state
-        generator.random(out=row)
-    return torch.from_numpy(drawn)
-
-
-def apply_temperature_and_top_p(logits: Tensor, sampling: SamplingOptions) -> Tensor:
-    """The logits [R, V] after temperature and top-p."""
-    if sampling.temperature not in (0, 1):
-        logits = logits / sampling.temperature
-    if sampling.top_p < 1 and not sampling.is_greedy:
-        probabilities, order = torch.softmax(logits, -1).sort(descending=True)
-        before = probabilities.cumsum(-1, dtype=torch.float64) - probabilities  # of all more likely tokens
-        logits = logits.masked_fill((before >= sampling.top_p).gather(-1, order.argsort(-1)), -torch.inf)
-    return logits
-
-
-def sample_next_tokens(logits: Tensor, uniform: Tensor, entropies: bool, greedy: bool = False) -> tuple[Tensor, ...]:
-    """Samples tokens [R, K] by inverting the cumulative probabilities, and returns their log-probabilities.
-
-    logits: [R, V], float32. uniform: [R, K], for K responses that share a row. With `entropies`, it also returns these,
-    in nats. Both results are float32 [R, K]. Sums are float64, because over a large vocabulary float32 would lose rare
-    tokens. Tokens with probability zero are never sampled. `greedy` takes the most likely token instead.
-    """
-    logprobs = torch.log_softmax(logits, -1)
-    probabilities = logprobs.exp()
-    if greedy:
-        tokens = logprobs.argmax(-1, keepdim=True).expand_as(uniform)
-    else:
-        cumulated = probabilities.cumsum(-1, dtype=torch.float64)
-        target = uniform * cumulated[:, -1:]
-        tokens = torch.searchsorted(cumulated, target, right=True).clamp_(max=logits.shape[-1] - 1)
-    outputs = tokens, logprobs.gather(-1, tokens)
-    return (*outputs, -(probabilities * logprobs).sum(-1, keepdim=True).expand_as(tokens)) if entropies else outputs
+    return len(row[0].request.prompt) + len(row[0].tokens)

@@ -1,6 +1,6 @@
 """Decides where a turn ends: at a stop token, or with the token that completes a stop string.
 
-All samplers ask this after each token. So they stop at the same place, and sample nothing that is discarded.
+All backends ask this after each token. So they stop at the same place, and sample nothing that is discarded.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
-from minrl.config.sampling import SamplingOptions
 from minrl.core.rollout import Continuation, Problem
 
 if TYPE_CHECKING:
@@ -60,15 +59,11 @@ class StopCondition:
 _cached_condition = lru_cache(maxsize=8)(StopCondition)
 
 
-def make_stop_check(
-    tokenizer: PreTrainedTokenizerBase, request: Problem, sampling: SamplingOptions | None
-) -> StopCheck | None:
-    """The check for the responses to `request`; None if only the model's EOS tokens end them."""
-    if not isinstance(request, Continuation) or not (request.stop_tokens or request.stop_strings):
+def make_stop_check(tokenizer: PreTrainedTokenizerBase, request: Problem) -> StopCheck | None:
+    """The check for stop strings in the responses to `request`; None if it has none."""
+    if not isinstance(request, Continuation) or not request.stop_strings:
         return None
-    if sampling is not None and not sampling.stops:
-        return None
-    condition = _cached_condition(tokenizer, request.stop_tokens, request.stop_strings)
+    condition = _cached_condition(tokenizer, (), request.stop_strings)
     prefix = request.tokens[request.turn_start :][-condition.window :]  # a stop string may begin in it
     return lambda sampled: condition.ends_turn([*prefix, *sampled[-condition.window :]])
 

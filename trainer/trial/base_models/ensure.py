@@ -13,7 +13,7 @@ from itertools import islice
 from pathlib import Path
 
 import torch
-from transformers import PreTrainedModel
+from transformers import GenerationConfig, PreTrainedModel
 
 from minrl.config import EngineConfig, SftRecipe, TrialConfig, needs_base_training
 from minrl.config.choices import Attention
@@ -38,7 +38,6 @@ from minrl.trainer.models.pretrained import find_pretrained_model
 from minrl.trainer.models.saving import copy_base_model_files, save_chat_template, save_model
 from minrl.trainer.recording.trial_ids import TRIAL_ONLY_SETTINGS, base_model_hash
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
-from minrl.trainer.sampling.transformers_sampler import build_generation_config
 from minrl.trainer.tasks.arithmetic import ArithmeticTask
 from minrl.trainer.trial.base_models.sft_loss import encode_with_prefixes, sft_forward_backward, token_counts
 from minrl.trainer.trial.base_models.toy_training import StepCallback, train_toy_base
@@ -99,8 +98,10 @@ def _train_and_save_toy(config: TrialConfig, task: Task, folder: Path, on_step: 
     else:
         model = load_policy(identical_base, torch.float32).to(pick_device(config))
         tokenizer = build_character_tokenizer()
-    # These settings are only for sampling here, because a toy model has no others.
-    model.generation_config = build_generation_config(config.rollout, [tokenizer.eos_token_id], tokenizer.pad_token_id)
+    tokens = {"eos_token_id": tokenizer.eos_token_id, "pad_token_id": tokenizer.pad_token_id}
+    model.generation_config = GenerationConfig(  # for other tools that load the model
+        do_sample=True, temperature=1.0, top_k=0, top_p=1.0, max_new_tokens=config.rollout.max_response_length, **tokens
+    )
     save_model(model, folder)
     with translate_disk_errors(folder):
         tokenizer.save_pretrained(folder)

@@ -13,16 +13,15 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from minrl.config import TrialConfig
-from minrl.config.choices import GeneratorBackend
 from minrl.config.compose import config_to_dict
-from minrl.config.sampling import eval_sampling_options
+from minrl.config.sampling import SamplingOptions, eval_sampling_options
 from minrl.core.file_hashes import hash_json
 from minrl.core.rollout import Problem, Rollout
 from minrl.records.cached_folders import BASE_RESPONSES_DIR, ensure_cached_folder
 from minrl.records.directory import TrialRecord
 from minrl.trainer.recording.environment import collect_environment, with_code_and_model_versions
 from minrl.trainer.recording.trial_ids import base_model_hash
-from minrl.trainer.sampling import Sampler
+from minrl.trainer.sampling import RolloutSource
 
 _FILE = "rollouts.parquet"
 _TAG = "thinking_tag"  # a field of the problem; the other columns are fields of the rollout
@@ -42,11 +41,11 @@ SCHEMA = pa.schema(
 )
 
 
-class CachedBaseSampler:
+class CachedBaseSampler(RolloutSource):
     """A sampler that caches the responses of another one, which has the base's weights, in `bases_dir`."""
 
     def __init__(
-        self, sampler: Sampler, config: TrialConfig, trial: TrialRecord, bases_dir: Path, base: str | None = None
+        self, sampler: RolloutSource, config: TrialConfig, trial: TrialRecord, bases_dir: Path, base: str | None = None
     ) -> None:
         self._sampler = sampler
         self._config = config
@@ -54,7 +53,10 @@ class CachedBaseSampler:
         self._trial = trial
         self._folder = bases_dir / BASE_RESPONSES_DIR
 
-    def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
+    def sample(
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: SamplingOptions | None = None
+    ) -> list[list[Rollout]]:
+        assert sampling is None  # the key has that of the evaluation
         cache_key = {
             "problems": [asdict(problem) for problem in problems],
             "n": n,
@@ -75,7 +77,7 @@ class CachedBaseSampler:
         processor.
         """
         settings = config_to_dict(self._config)
-        is_vllm = self._config.rollout.backend is GeneratorBackend.vllm
+        has_few_logprobs = self._config.rollout.traits.has_slow_logprobs
         metadata = with_code_and_model_versions(collect_environment(), self._config)
         return {
             "base": self._base,
@@ -83,7 +85,9 @@ class CachedBaseSampler:
             **{section: settings[section] for section in ("rollout", "engine")},
             "template": self._config.model.template_arguments,
             "limit": self._config.evaluation.max_response_length,
-            "scored": self._config.evaluation.score_problems if is_vllm else None,  # others have no log-probabilities
+            "scored": self._config.evaluation.score_problems
+            if has_few_logprobs
+            else None,  # others have no log-probabilities
             "sampling": asdict(eval_sampling_options(self._config)),
             "deterministic": self._config.trainer.deterministic,
             "gpu": self._config.resources.gpus > 0,

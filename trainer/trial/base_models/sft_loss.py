@@ -2,23 +2,27 @@
 
 import sys
 from collections.abc import Sequence
+from functools import partial
 
 import torch
+from torch import Tensor
 from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
 from minrl.core.notes import print_note_once
 from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.custom_code.open_episodes import close_episodes
-from minrl.trainer.models.collate import collate_for_model
+from minrl.trainer.engines.passes import LossAndSums, Pass, pack_batch
 from minrl.trainer.models.cpu_kernels import use_fast_cpu_kernels
-from minrl.trainer.models.logprobs import logprobs_and_entropies
+from minrl.trainer.models.head import HeadOptions
+from minrl.trainer.models.logprobs import score_tokens
+from minrl.trainer.models.packing import MicroBatch
 from minrl.trainer.models.prompts import encode_prompts, with_thinking_tags
 from minrl.trainer.models.thinking import close_open_thinking
 from minrl.trainer.sampling.multi_turn.context import EpisodeContext, start_episodes
 from minrl.trainer.sampling.multi_turn.given_responses import finish_episode_with_text
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 
-LOGIT_CHUNK_TOKENS = 1024
+HEAD_OPTIONS = HeadOptions(chunk_tokens=1024)
 
 
 def encode_sft_examples(tokenizer: PreTrainedTokenizerBase, examples: Sequence[tuple[Problem, str]]) -> list[Rollout]:
@@ -75,13 +79,12 @@ def sft_forward_backward(
     The rows of `batch` are processed in `micro_batches`, which changes results only by rounding.
     """
     tokens = sum(len(rollout.response_ids) for rollout in batch)
-    total = 0.0
+
+    def compute_loss(each: Pass, logprobs: Tensor, _: Tensor) -> LossAndSums:
+        loss = -each.tokens.responses.pad(logprobs).sum() / tokens
+        return loss, {"loss": loss}
+
     use_fast_cpu_kernels(dtype, model.device)
-    for rows in micro_batches:
-        micro = collate_for_model(model, [batch[row] for row in rows], model.device)
-        with torch.autocast(model.device.type, torch.bfloat16, enabled=dtype is torch.bfloat16):
-            logprobs, _ = logprobs_and_entropies(model, micro, LOGIT_CHUNK_TOKENS)
-        loss = -logprobs.sum() / tokens
-        loss.backward()
-        total += loss.item()
-    return total
+    autocast = torch.autocast(model.device.type, torch.bfloat16, enabled=dtype is torch.bfloat16)
+    packed = pack_batch(model, batch, [MicroBatch(tuple(rows)) for rows in micro_batches], autocast, model.device)
+    return packed.backpropagate(partial(score_tokens, model, options=HEAD_OPTIONS), compute_loss)["loss"]

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 
 from minrl.config import TrialConfig
 from minrl.config.accelerators import ACCELERATORS, Accelerator
-from minrl.config.choices import EngineBackend, GeneratorBackend, Offload
+from minrl.config.choices import EngineBackend, Offload
 from minrl.core.values import format_scalar
 from minrl.trainer.evaluation.size import saves_last_checkpoint
 from minrl.trainer.models.decoder_shape import DecoderShape
@@ -270,9 +270,9 @@ def _format_chosen_settings(
     given: TrialConfig, fitted: TrialConfig, memory: MemoryEstimate, device: Accelerator
 ) -> str:
     chosen = [format_fitted_settings(fitted)] if given.engine.fit_to_gpu else []
-    if given.rollout.backend is GeneratorBackend.vllm and given.rollout.gpu_memory_utilization is None:
+    if given.rollout.traits.reserves_memory and given.rollout.gpu_memory_utilization is None:
         chosen.append(f"rollout.gpu_memory_utilization={memory.sampler / GIB / device.memory_gib:.2g}")
-    if given.rollout.backend is GeneratorBackend.vllm and given.rollout.sleep is None:
+    if given.rollout.traits.reserves_memory and given.rollout.sleep is None:
         chosen.append(f"rollout.sleep={format_scalar(memory.lent)}")
     return " ".join(chosen)
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from minrl.config import ConfigError, TrialConfig
-from minrl.config.choices import EngineBackend, GeneratorBackend, Offload
+from minrl.config.choices import EngineBackend, Offload
 from minrl.config.schema import FITTED_KEYS
 from minrl.config.validate import validate_config
 from minrl.core.values import format_scalar
@@ -114,7 +114,7 @@ def _list_memory_options(config: TrialConfig, gpus: int | None) -> list[MemoryOp
         _halving_steps(config, "engine.micro_batch_tokens"),
         _halving_steps(config, "engine.logit_chunk_tokens"),
     ]
-    if rollout.backend is GeneratorBackend.vllm:
+    if rollout.traits.reserves_memory:
         options = [[AUTOMATIC_SHARE], [{"rollout.sleep": True}], *options]
     else:
         options.append(_halving_steps(config, "rollout.max_tokens_in_flight"))

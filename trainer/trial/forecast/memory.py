@@ -212,7 +212,7 @@ def estimate_memory(
     prompt_tokens: the length of the longest prompt. later_limit: as in `SamplingLoad.of_trial`.
     """
     memory = _estimate_with_own_cache(config, shape, parameters, prompt_tokens)
-    if config.rollout.backend is not GeneratorBackend.vllm or device is None:
+    if not config.rollout.traits.reserves_memory or device is None:
         return memory
     trainer, gpu_bytes = replace(memory, copy=0.0, sampler=0.0), device.memory_gib * GIB
     load = SamplingLoad.of_trial(config, prompt_tokens, later_limit)
@@ -289,7 +289,7 @@ def _estimate_with_own_cache(
         process=0.0 if config.resources.gpus else process_gib * GIB,
         checkpoint=STATE_BYTES * count_trained_parameters(config, shape, parameters) / engine.ranks,
         average=averaged_weights_bytes(config, shape, parameters),
-        lent=uses_vllm_sleep(config) or config.rollout.backend is not GeneratorBackend.vllm,
+        lent=uses_vllm_sleep(config) or not config.rollout.traits.reserves_memory,
         kept=kept_gradients,
         others=_count_frozen_model_params(config) * compute,
         backward=max(update.tokens * 2 * compute * shape.intermediate_size, update.copies * copy_bytes),
@@ -340,7 +340,7 @@ def _sampler_bytes(config: TrialConfig, shape: DecoderShape, parameters: int, bf
 
 def sampler_has_own_weights(config: TrialConfig) -> bool:
     """Whether the sampler has its own weights: with vLLM, and with an engine that may shard its weights."""
-    return config.rollout.backend is GeneratorBackend.vllm or config.engine.backend is EngineBackend.deepspeed
+    return config.rollout.traits.reserves_memory or config.engine.backend is EngineBackend.deepspeed
 
 
 # --- offloading -------------------------------------------------------------------------------------------------------

@@ -11,7 +11,6 @@ from dataclasses import dataclass, replace
 
 from minrl.config import TrialConfig
 from minrl.config.accelerators import Accelerator
-from minrl.config.choices import GeneratorBackend
 from minrl.core.machine_check import format_bytes
 from minrl.trainer.models.decoder_shape import DecoderShape
 from minrl.trainer.sampling.vllm_sizes import MIN_FULL_RESPONSES
@@ -106,10 +105,10 @@ def find_gpu_misfit(config: TrialConfig, gpus: AvailableGpus, longest_prompt: in
         return None
     memory = sizes.estimate_memory(config, gpus.device)
     least = replace(sizes, longest_prompt=longest_prompt or PROMPT_TOKENS).estimate_memory(config, gpus.device)
-    if config.rollout.backend is not GeneratorBackend.vllm:  # its cache grows only with long responses
+    if not config.rollout.traits.reserves_memory:  # its cache grows only with long responses
         least = replace(least, sampler=0.0)
     weights = sizes.shape.parameters * (2 if computes_in_bfloat16(config) else 4)
-    lacks_room_for_weights = config.rollout.backend is GeneratorBackend.vllm and weights > memory.sampler
+    lacks_room_for_weights = config.rollout.traits.reserves_memory and weights > memory.sampler
     is_too_large = compute_gpu_share(memory, gpus.memory_gib) > 1
     problem = (not is_too_large and describe_starved_vllm(config, sizes, gpus)) or _compare_with_gpu(memory, gpus)
     remedies = _find_gpu_remedies(config, sizes, gpus, 1.0)
@@ -177,7 +176,7 @@ def _fits_gpu(config: TrialConfig, sizes: ModelSizes, gpus: AvailableGpus) -> bo
 
 def _count_vllm_responses(config: TrialConfig, sizes: ModelSizes, memory: MemoryEstimate) -> float:
     """The responses that vLLM's share holds next to its weights. Infinite for other samplers, which have no share."""
-    if config.rollout.backend is not GeneratorBackend.vllm:
+    if not config.rollout.traits.reserves_memory:
         return math.inf
     return max_concurrent_responses(config, sizes.shape, memory)
 

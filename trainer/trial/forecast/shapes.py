@@ -22,8 +22,8 @@ from minrl.config.model import list_model_paths
 from minrl.config.run_names import TOY_VOCAB_SIZE
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.files import parse_user_path
-from minrl.trainer.models.config_files import supports_prefix_tree
 from minrl.trainer.models.decoder_shape import DecoderShape, parse_decoder_shape
+from minrl.trainer.models.family import get_family
 
 SHIPPED_CONFIGS_DIR = Path(__file__).with_name("model_configs")
 _SIZE_KEYS = {
@@ -131,7 +131,7 @@ def _measure_meta_model(file: Path) -> DecoderShape:
         tied=model.get_output_embeddings().weight is model.get_input_embeddings().weight,
         counted_parameters=sum(parameter.numel() for parameter in model.parameters()),
         counted_adapter=sum(sum(matrix.shape) for matrix in matrices),
-        shares_prompts=supports_prefix_tree(model.config.to_dict()),
+        shares_prompts=get_family(model.config.to_dict()).shares_prefixes,
     )
 
 

@@ -12,7 +12,7 @@ import torch
 from minrl.config import TrialConfig
 from minrl.config.sampling import train_sampling_options
 from minrl.core.rollout import Continuation, Rollout
-from minrl.trainer.sampling import TrainingSampler
+from minrl.trainer.sampling import RolloutSource
 from minrl.trainer.step.sync_check import FLOAT32_TOLERANCE
 from minrl.trainer.trial.rehearsal.job import RehearsalError
 from minrl.trainer.trial.rehearsal.probe import ProbedEngine, use_large_adapter
@@ -54,7 +54,7 @@ class AdapterComparison:
 
 
 def compare_large_adapter(
-    engine: ProbedEngine, sampler: TrainingSampler, config: TrialConfig, prompt: tuple[int, ...]
+    engine: ProbedEngine, sampler: RolloutSource, config: TrialConfig, prompt: tuple[int, ...]
 ) -> list[AdapterComparison]:
     """Samples with the trial's adapter and then with a large one. Returns a comparison for each rank.
 
@@ -67,7 +67,6 @@ def compare_large_adapter(
     ]
 
     def sample_and_score() -> list[torch.Tensor]:
-        sampler.load_weights(engine.weights())
         groups = sampler.sample(requests, RESPONSES, 0, replace(train_sampling_options(config), stops=False))
         return [_stack_logprobs(engine, group) for group in groups]
 
@@ -78,7 +77,6 @@ def compare_large_adapter(
     ]
     with use_large_adapter(engine, config):
         with_large_adapter = sample_and_score()
-    sampler.load_weights(engine.weights())
     return [
         AdapterComparison(_mean_distance(sampled, policy), _mean_distance(policy, base), rounding)
         for (sampled, policy, base), rounding in zip(with_large_adapter, roundings, strict=True)

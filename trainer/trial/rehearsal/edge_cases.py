@@ -9,7 +9,6 @@ from functools import partial
 from pathlib import Path
 
 from minrl.config import TrialConfig
-from minrl.config.choices import GeneratorBackend
 from minrl.config.sampling import MIN_PROBLEMS_PER_CALL, train_sampling_options
 from minrl.core.machine_check import format_bytes
 from minrl.core.rollout import Problem, Rollout
@@ -25,7 +24,7 @@ from minrl.trainer.models.prompt_lengths import compute_length_limits, get_conte
 from minrl.trainer.models.prompts import encode_prompt, encode_prompts, with_thinking_tags
 from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.rewards.correctness import reject_guessed_verdicts
-from minrl.trainer.sampling import TrainingSampler
+from minrl.trainer.sampling import RolloutSource
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.state import restore_step_state, serialize_step_state
@@ -145,7 +144,6 @@ class EdgeCaseRunner:
         """Wakes the sampler next to the optimizer's state, and samples up to the length limit."""
         components = self._components
         problems = [self._prompts.longest_training[0], self._prompts.longest_heldout[0]]
-        components.sampler.load_weights(components.engine.weights())
         groups = components.sampler.sample(
             problems, 1, 0, replace(train_sampling_options(components.config), stops=False)
         )
@@ -164,7 +162,7 @@ class EdgeCaseRunner:
         rollout = config.rollout
         evaluation = config.evaluation
         problems = self._data.evaluated
-        if self._job.is_shrunk or rollout.backend is GeneratorBackend.vllm:
+        if self._job.is_shrunk or rollout.traits.reserves_memory:
             return
         during, final = count_eval_problems(config, len(problems))
         calls = [(during, evaluation.k), (min(final, MIN_PROBLEMS_PER_CALL), evaluation.final_k or 0)]
@@ -290,7 +288,7 @@ class EdgeCaseRunner:
         )
         return rollout
 
-    def _run_step(self, components: TrialComponents, sampler: TrainingSampler, regrade: Regrade) -> None:
+    def _run_step(self, components: TrialComponents, sampler: RolloutSource, regrade: Regrade) -> None:
         """Takes the next step. A step function's state must then survive a checkpoint."""
         self._step_number = min(self._step_number + 1, self._job.real_steps)
         seed_global_rngs(components.config, "step", self._step_number)

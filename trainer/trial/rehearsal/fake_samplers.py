@@ -1,10 +1,9 @@
 """Chosen responses and verdicts, with which a training step meets cases that are rare or come late."""
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from itertools import cycle, islice
 
-from torch import Tensor
 from transformers import PreTrainedTokenizerBase
 
 from minrl.config.sampling import SamplingOptions
@@ -12,6 +11,7 @@ from minrl.core.rollout import Continuation, Group, Problem, Rollout, Verdict
 from minrl.trainer.models.eos_tokens import decode_response
 from minrl.trainer.models.prompt_lengths import LengthLimits, encode_prompts_within_limit
 from minrl.trainer.models.prompts import with_thinking_tags
+from minrl.trainer.sampling import RolloutSource
 from minrl.trainer.step.components import TrialComponents
 
 Regrade = Callable[[list[Group]], list[Group]]
@@ -38,8 +38,8 @@ def _with_verdicts(group: Group, correct: Sequence[bool]) -> Group:
     return replace(group, verdicts=verdicts, scores=scores, unscored=frozenset(), undecided=frozenset())
 
 
-class FixedTokenSampler:
-    """A `Generator` for the turns of episodes, which always writes the same tokens."""
+class FixedTokenSampler(RolloutSource):
+    """Writes the same tokens in each turn of an episode."""
 
     def __init__(self, tokens: Sequence[int], end: int) -> None:
         self._tokens = tokens
@@ -55,15 +55,9 @@ class FixedTokenSampler:
             groups.append([Rollout(problem, index, problem.tokens, tokens, "", "stop") for index in range(n)])
         return groups
 
-    def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
-        """It has no weights."""
 
-    def close(self) -> None:
-        """There is nothing to release."""
-
-
-class TokenReplaySampler:
-    """A `Generator` that takes no time, because it cuts its responses from tokens that were sampled before.
+class TokenReplaySampler(RolloutSource):
+    """Takes no time, because it cuts its responses from tokens that were sampled before.
 
     The first `longest` responses of a call reach the length limit. The others end after at most `short` tokens.
     """
@@ -97,12 +91,6 @@ class TokenReplaySampler:
             scored = zip(rollouts, self._components.engine.score(rollouts).logprobs, strict=True)
             rollouts = [replace(rollout, logprobs=tuple(logprobs.tolist())) for rollout, logprobs in scored]
         return [rollouts[start : start + n] for start in range(0, len(rollouts), n)]
-
-    def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
-        """It has no weights."""
-
-    def close(self) -> None:
-        """There is nothing to release."""
 
     def _make_rollout(self, problem: Problem, prompt: tuple[int, ...], index: int, row: int) -> Rollout:
         tokens = islice(cycle(self._tokens), row, None)  # the engine would compute equal beginnings only once

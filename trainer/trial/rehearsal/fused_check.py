@@ -13,6 +13,7 @@ from minrl.config import TrialConfig
 from minrl.config.device import pick_device
 from minrl.trainer.models.attention import get_compute_dtype
 from minrl.trainer.models.build import load_hf_config
+from minrl.trainer.models.family import get_family
 from minrl.trainer.models.fused_kernels import enable_fused_kernels
 from minrl.trainer.trial.rehearsal.job import RehearsalError
 
@@ -28,6 +29,11 @@ class FusedLayerComparison:
 
     gradient_difference: float
     speed: float
+
+
+def has_fused_layers(base: Path) -> bool:
+    """Otherwise only the head is fused, which the check of the whole gradient covers."""
+    return get_family(load_hf_config(base).to_dict()).has_llama_layers
 
 
 def compare_fused_with_unfused(config: TrialConfig, base: Path) -> FusedLayerComparison:

@@ -20,7 +20,6 @@ from pathlib import Path
 from typing import cast
 
 from minrl.config import is_pretrained
-from minrl.config.choices import GeneratorBackend
 from minrl.config.device import runs_on_gpu
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DivergedError, MachineError
@@ -47,7 +46,7 @@ from minrl.trainer.trial.rehearsal.adapter_check import compare_large_adapter
 from minrl.trainer.trial.rehearsal.edge_cases import EdgeCaseRunner, with_small_batch
 from minrl.trainer.trial.rehearsal.fake_samplers import force_mixed_verdicts
 from minrl.trainer.trial.rehearsal.float32_check import compare_with_float32
-from minrl.trainer.trial.rehearsal.fused_check import compare_fused_with_unfused
+from minrl.trainer.trial.rehearsal.fused_check import compare_fused_with_unfused, has_fused_layers
 from minrl.trainer.trial.rehearsal.job import (
     ExhaustedMemory,
     RehearsalError,
@@ -115,7 +114,7 @@ def run_resume_stage(job: RehearsalJob, events: RehearsalEventWriter) -> None:
             samples = [rollout for group in components.sampler.sample(problems, 2, 0) for rollout in group]
             close_episodes(rollout.episode for rollout in samples)
             _write_probe(job, components, samples)
-        if job.config.model.lora_rank and job.config.rollout.backend is GeneratorBackend.vllm:
+        if job.config.model.lora_rank and job.config.rollout.traits.reserves_memory:
             with events.check("vLLM samples with a new, large adapter"):
                 _check_sampler_adapter(components, samples[0].prompt_ids, events)
         with events.check("update on the longest sequences"):
@@ -154,7 +153,7 @@ def run_reload_stage(job: RehearsalJob, events: RehearsalEventWriter) -> None:
             events.send(
                 "not_checked", f"the gradient of {join_truncated(unchecked, 2)}, where rounding hides large errors"
             )
-    if job.config.engine.fused:
+    if job.config.engine.fused and has_fused_layers(_base_model_path(job)):
         with events.check("compare the fused operations with the plain ones"):
             layer = compare_fused_with_unfused(job.config, _base_model_path(job))
             events.send_measurements(fused_gradient_difference=layer.gradient_difference, fused_speed=layer.speed)

@@ -1,2 +1,2 @@
-# The built-in sampler, for Llama and Qwen2 models; other models use transformers.
+# The built-in sampler, for Llama, Qwen2 and Qwen3 models; other models use transformers.
 backend: native

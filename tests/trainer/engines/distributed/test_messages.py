@@ -13,8 +13,8 @@ from minrl.trainer.engines.distributed.messages import serialize_message
 @pytest.mark.parametrize("with_values", [False, True])
 def test_scores_arrive_with_tensors_of_their_own(lengths, with_values):
     rows_sent = [[torch.randn(length) for length in lengths] for _ in range(3 + with_values)]
-    rows, found = pickle.loads(serialize_message(([4, 7], Scores(*rows_sent, told=frozenset({1})))))
-    assert (rows, found.told, found.values is None) == ([4, 7], {1}, not with_values)
+    rows, found = pickle.loads(serialize_message(([4, 7], Scores(*rows_sent, from_sampler=frozenset({1})))))
+    assert (rows, found.from_sampler, found.values is None) == ([4, 7], {1}, not with_values)
     for sent, arrived in zip(
         rows_sent, (found.logprobs, found.entropies, found.ref_logprobs, found.values), strict=False
     ):

@@ -6,7 +6,7 @@ import pytest
 import torch
 from numpy.random import Generator, Philox
 
-from minrl.trainer.sampling.decoding.scheduler import draw_seeded_uniforms, sample_next_tokens
+from minrl.trainer.sampling.decoding.draw import draw_seeded_uniforms, sample_next_tokens
 
 HALF = [math.log(0.5), math.log(0.25), math.log(0.25)]
 

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 import torch
-from transformers import GPT2Config, GPT2LMHeadModel, LlamaConfig, PreTrainedModel, Qwen2Config
+from transformers import GPT2Config, GPT2LMHeadModel, LlamaConfig, PreTrainedModel, Qwen2Config, Qwen3Config
 from transformers.models.auto.modeling_auto import AutoModelForCausalLM
 
 from minrl.trainer.sampling.decoding.kv_cache import KVCache
@@ -22,6 +22,7 @@ SHAPE = {
     "initializer_range": 0.5,  # far from uniform, so that a wrong term is seen
 }
 KINDS: dict[str, Callable[[], Qwen2Config | LlamaConfig]] = {
+    "qwen3": lambda: Qwen3Config(**SHAPE, head_dim=16),
     "qwen2": lambda: Qwen2Config(**SHAPE),
     "tied": lambda: Qwen2Config(**SHAPE, tie_word_embeddings=True),
     "llama": lambda: LlamaConfig(**SHAPE),
@@ -125,7 +126,7 @@ def test_prompts_that_begin_alike_continue_as_they_would_alone() -> None:
     network, prompts = NativeDecoder(model, torch.float32, positions=16), [(4, 5, 6, 7), (4, 5), (4, 9, 6), (4, 5)]
     cache = cache_of(network, rows=4)
     first = network.prefill(prompts, cache, torch.arange(4))
-    second = network.step(torch.full((4,), 3), torch.tensor([4, 2, 3, 2]), cache, reach=5)
+    second = network.step(torch.full((4,), 3), torch.tensor([4, 2, 3, 2]), cache, max_length=5)
     wanted = torch.stack([model(input_ids=torch.tensor([[*prompt, 3]])).logits[0, -2:] for prompt in prompts])
     torch.testing.assert_close(network.logits(torch.stack((first, second), 1)), wanted, rtol=1e-5, atol=2e-5)
 
@@ -136,8 +137,8 @@ def test_a_moved_row_continues_where_it_was() -> None:
     cache = cache_of(network, rows=3)
     with torch.no_grad():
         network.prefill(PROMPTS, cache, torch.arange(3))
-        cache.move(torch.tensor([2]), torch.tensor([0]), reach=5)
-        states = network.step(torch.tensor([7]), torch.tensor([3]), cache, reach=4)
+        cache.move(torch.tensor([2]), torch.tensor([0]), max_length=5)
+        states = network.step(torch.tensor([7]), torch.tensor([3]), cache, max_length=4)
         found = network.logits(states)[0]
         wanted = model(input_ids=torch.tensor([[*PROMPTS[2], 7]])).logits[0, -1]
     torch.testing.assert_close(found, wanted, rtol=1e-5, atol=2e-5)
@@ -172,11 +173,11 @@ def test_an_unsupported_model_gets_a_reason() -> None:
     sliding = Qwen2Config(**SHAPE, use_sliding_window=True, sliding_window=8, max_window_layers=0)
     assert (
         find_unsupported_reason(GPT2LMHeadModel(GPT2Config(n_layer=1, n_head=2, n_embd=8)))
-        == "it is a gpt2, neither of llama and qwen2"
+        == "the layers of this gpt2 are not like Llama's"
     )
     assert "'dynamic'" in str(find_unsupported_reason(random_model(LlamaConfig(**SHAPE, rope_parameters=rope))))
-    assert find_unsupported_reason(random_model(sliding)) == "its attention slides"
-    assert find_unsupported_reason(random_model(LlamaConfig(**SHAPE, hidden_act="gelu"))) == "its activation is gelu"
+    for config in (sliding, LlamaConfig(**SHAPE, hidden_act="gelu")):
+        assert "not like Llama's" in find_unsupported_reason(random_model(config))
     adapted = random_model(LlamaConfig(**SHAPE))
     adapted.model.layers[1].mlp.up_proj = torch.nn.Sequential(adapted.model.layers[1].mlp.up_proj)
     assert find_unsupported_reason(adapted) == "model.layers.1.mlp.up_proj is a Sequential, no plain layer"

@@ -9,6 +9,7 @@ from torch import Tensor
 from transformers import LlamaConfig, PreTrainedModel
 from transformers.models.auto.modeling_auto import AutoModelForCausalLM
 
+from minrl.trainer.sampling.backend import TokenRequest
 from minrl.trainer.sampling.decoding import scheduler
 from minrl.trainer.sampling.decoding.kv_cache import KVCache
 from minrl.trainer.sampling.decoding.network import NativeDecoder
@@ -65,10 +66,13 @@ def decoded(
     """n responses to each prompt of so many tokens; without `ends` all of them are `length` tokens long."""
     network = Watched(model)
     groups = [
-        [DecodingResponse(i, (3 + p % 17,) * size, 100 * p + i, length) for i in range(n)]
+        [
+            DecodingResponse(TokenRequest((3 + p % 17,) * size, 100 * p + i, length, stop_tokens=frozenset(ends)))
+            for i in range(n)
+        ]
         for p, size in enumerate(prompts)
     ]
-    DecodeScheduler(network, ends, at_once, POSITIONS, length, CPU, entropies=False).run(groups)
+    DecodeScheduler(network, at_once, POSITIONS, length, CPU, entropies=False).run(groups)
     return network, groups
 
 

@@ -7,6 +7,7 @@ import pytest
 from minrl.config.compose import compose
 from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.custom_code.open_episodes import OPEN_EPISODES, close_episodes
+from minrl.trainer.sampling import RolloutSource
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from tests.small_model import write_model
@@ -56,7 +57,7 @@ COUNTER = [
 ]  # fmt: skip
 
 
-class Scripted:
+class Scripted(RolloutSource):
     """Writes the given texts, one for each turn, each with an end token. `contexts` are what it has read."""
 
     def __init__(self, rules, texts):

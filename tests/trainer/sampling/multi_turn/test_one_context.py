@@ -107,7 +107,7 @@ def test_all_consumers_agree_with_plain_code(counter, runs, bases_dir, seed):
         # Evaluations, explanations and reward functions.
         batch = SharedBatch(parts, step.number)
         explained = [rollout for group in batch.draw(step.batch, 2, seed) for rollout in group.rollouts]
-        evaluated = make_evaluation_sampler(parts.sampler, parts.config, tokenizer).sample(step.batch, 2, seed)
+        evaluated = make_evaluation_sampler(parts.sampler, parts.config).sample(step.batch, 2, seed)
         REWARDED.clear()
         grade_rollouts(parts.task, evaluated, TaskConfig(reward=f"{__name__}:record_reward"))
         assert flat(evaluated) == explained

@@ -21,7 +21,6 @@ from minrl.trainer.sampling.build import build_sampler
 from minrl.trainer.sampling.distributed import assign_ranks
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
-from minrl.trainer.sampling.weight_reloading import WeightReloadingSampler
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from tests.trainer.sampling.multi_turn.conftest import COUNTER, HERE, PROBLEM, Scripted
 from tests.trainer.sampling.multi_turn.test_episodes import CALCULATOR, Guess, texts
@@ -93,11 +92,11 @@ def test_vllm_keeps_its_prefix_cache_between_turns_until_the_weights_change(samp
     with keep_sampler_awake(generator):
         generator.sample([request], 1, 0)
         try:
-            generator.load_weights(changed.state_dict().items())
+            generator.backend.load_weights(changed.state_dict().items())
             with count_tokens("vllm", generator) as counts:
                 [[turn]] = generator.sample([request], 1, 0)
         finally:
-            generator.load_weights(model.state_dict().items())
+            generator.backend.load_weights(model.state_dict().items())
     assert counts.scheduled == len(request.tokens)
     assert_logprobs_match(changed, turn)
 
@@ -135,12 +134,12 @@ def test_after_a_stop_string_a_chat_gets_tool_results_from_its_template(play):
     assert stopped.sequence == play(CALCULATOR, [CALL, "7"], model="json").sequence
 
 
-def test_a_sleeping_sampler_gets_its_weights_once_for_all_turns(models):
+def test_a_sampler_stays_awake_for_all_turns(models):
     rules = EpisodeRules(compose([]), Guess(), models["plain"])
     sleeper = mock.Mock(keep_awake=mock.Mock(), **{"sample.side_effect": Scripted(rules, "127").sample})
-    [[rollout]] = EpisodeSampler(WeightReloadingSampler(sleeper, list), rules).sample([PROBLEM], 1, 0)
+    [[rollout]] = EpisodeSampler(sleeper, rules).sample([PROBLEM], 1, 0)
     close_episodes([rollout.episode])
-    assert [call[0] for call in sleeper.mock_calls] == ["load_weights", "keep_awake", *["sample"] * 3, "keep_awake"]
+    assert [call[0] for call in sleeper.mock_calls] == ["keep_awake", *["sample"] * 3, "keep_awake"]
 
 
 def test_the_turns_of_a_problem_stay_on_its_rank():

@@ -20,12 +20,12 @@ from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.data.prepared import PreparedProblem, write_prepared_dataset
 from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy, load_tokenizer
 from minrl.trainer.models.collate import collate_rollouts
-from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.prompts import encode_prompt
 from minrl.trainer.recording.trial_ids import base_model_hash
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from minrl.trainer.trial.base_models.ensure import ensure_base_model, fine_tune, iter_sft_examples
 from minrl.trainer.trial.base_models.sft_loss import encode_sft_examples
+from tests.hot_path import padded_scores
 
 TEMPLATE = "{% for m in messages %}<{{ m.role }}>{{ m.content }}{% endfor %}<assistant>"
 Configure = Callable[..., TrialConfig]
@@ -104,7 +104,7 @@ def test_answer_format_and_eos_are_learned(task: Task, given: Path) -> None:
     problem = task.heldout()[0]
     [right] = encode_sft_examples(tokenizer, [(problem, f"The final answer is \\boxed{{{problem.answer}}}.")])
     with torch.no_grad():
-        logprobs, _ = logprobs_and_entropies(model, collate_rollouts([right], model.device), 64)
+        logprobs, _ = padded_scores(model, collate_rollouts([right], model.device), 64)
     assert logprobs[0, -1] > math.log(0.5), "here it would end"
 
 

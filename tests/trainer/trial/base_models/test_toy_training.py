@@ -12,7 +12,6 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask
 from minrl.trainer.models.build import build_character_tokenizer, load_policy, load_tokenizer
-from minrl.trainer.sampling.native_sampler import NativeSampler
 from minrl.trainer.trial.base_models import toy_training
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
 from minrl.trainer.trial.base_models.sft_loss import token_counts
@@ -22,6 +21,7 @@ from minrl.trainer.trial.base_models.toy_training import (
     _iter_batches,
     _split_by_length,
 )
+from tests.hot_path import build_native
 from tests.trainer.trial.base_models.sampled_groups import sample_groups_by_level
 
 Compose = Callable[..., TrialConfig]
@@ -94,7 +94,7 @@ def test_a_toy_of_the_preset_can_do_sums_and_answers_at_once_in_half_of_them(tmp
     assert sum(group.all_correct for group in groups) / len(groups) < 0.04
     task = load_task(config.task)
     problems = [problem for problem in task.heldout() if problem.difficulty in ("sum2", "sum4")]
-    generator = NativeSampler(load_policy(folder, torch.float32), load_tokenizer(folder), config.rollout, torch.float32)
+    generator = build_native(load_policy(folder, torch.float32), load_tokenizer(folder), config.rollout, torch.float32)
     sampled = [rollout for group in generator.sample(problems, 8, 0) for rollout in group]
     written = [rollout for rollout in sampled if not rollout.response.startswith("#")]
     assert 0.3 < len(written) / len(sampled) < 0.6

@@ -15,7 +15,7 @@ from transformers import AutoModelForCausalLM
 
 from minrl.config.compose import compose
 from minrl.core.rollout import Problem, Rollout
-from minrl.trainer.engines.forward_backward import MicroBatchRunner, make_autocast
+from minrl.trainer.engines.passes import BatchPacker, make_autocast
 from minrl.trainer.models.attention import configure_attention
 from minrl.trainer.models.collate import collate_for_model
 from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
@@ -99,7 +99,7 @@ def measure_first_pass(config, rollouts):
     configure_attention(model, engine, CUDA)
     if engine.gradient_checkpointing:
         enable_gradient_checkpointing(model, engine.stored_layers)
-    micro_batch = MicroBatchRunner(engine, 1024, CUDA)._split_rollouts_for_rank(model, rollouts)[0]
+    micro_batch = BatchPacker(engine, CUDA).split(model, rollouts, range(len(rollouts)))[0]
     batch = collate_for_model(model, [rollouts[row] for row in micro_batch.rows], torch.device("meta"))
     stored = {}
 
