@@ -72,13 +72,15 @@ def begin_step(
     """Creates the tracker of a step, and samples ahead if the configuration asks for it.
 
     With ``rollout.refresh_every=k``, the current policy samples for the next k steps at once. So the samples of the
-    last one are k - 1 steps old. Their log-probabilities stay those of the policy that sampled.
+    last one are k - 1 steps old. Their log-probabilities stay those of the policy that sampled. Entropy and KL
+    are measured for the present policy.
     """
     config = components.config
     timer = PhaseTimer(on_phase)
     if get_refresh_interval(config) == 1:
         return StepTracker(components, RolloutCollector(step_number, components, progress, timer))
-    if step_number not in components.ahead:
+    is_stale = step_number in components.ahead
+    if not is_stale:
         components.ahead.clear()
         last_step = min(step_number + get_refresh_interval(config) - 1, config.trainer.steps)
         for upcoming_step in range(step_number, max(step_number, last_step) + 1):
@@ -87,6 +89,8 @@ def begin_step(
             upcoming.ahead = upcoming.collector.sample_batch(config.rollout.n)
     tracker: StepTracker = components.ahead.pop(step_number)
     tracker.collector.timer = timer
+    if is_stale:
+        tracker.collector.measure_present_policy()
     return tracker
 
 

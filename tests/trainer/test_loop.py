@@ -20,11 +20,14 @@ from minrl.core.seeds import derive_seed
 from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.data.order import ProblemOrder
+from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.loop import train_step
 from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.settings import scheduled_learning_rate
 from minrl.trainer.step.timer import PhaseTimer
+from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from minrl.trainer.trial.build import build_components
 
 PROBLEMS = [Problem(str(i), f"{i}=", "1", "set", "level") for i in range(12)]
 PROMPT = (5, 6, 7)
@@ -350,12 +353,13 @@ def test_the_samples_of_several_steps_are_drawn_before_the_first_of_them(tiny_co
     parts, progress = late.parts(config), TrialProgress()
     metrics = [train_step(step, parts, progress, silent) for step in (1, 2, 3)]
     draw, train = ["sample", "score"], ["update", "update"]
-    assert late.events == [*draw, *draw, *train, *train, *draw, *train], (
+    assert late.events == [*draw, *draw, *train, *draw, *train, *draw, *train], (
         "step 3 is the last: nothing is drawn for a 4th"
     )
     own = usual.parts(tiny_config(*SCORED, "algorithm=grpo"))
     for step in (1, 2, 3):
         train_step(step, own, TrialProgress(), silent)
+    del late.asked[2]  # for the entropy and the KL of step 2
     assert late.asked == usual.asked
     assert [each[keys.PERF_GENERATED_TOKENS] for each in metrics] == [TOKENS, 2 * TOKENS, 3 * TOKENS]
 
@@ -366,6 +370,26 @@ def test_old_log_probabilities_are_those_of_the_policy_that_has_sampled(tiny_con
     for step in (1, 2):
         train_step(step, parts, TrialProgress(), silent)
     assert [scores.entropies[0].item() for _, scores, _, _ in stage.updates] == [0, 0, 1, 1]
+
+
+@pytest.mark.parametrize("score_problems", ["null", "64"])
+def test_entropy_and_kl_are_those_of_the_present_policy_with_stale_samples(tiny_config, bases_dir, score_problems):
+    """Both variants have the same weights after step 1, and 256 responses measure them."""
+
+    def train(refresh_every):
+        sizes = ["rollout.prompts_per_step=64", f"rollout.score_problems={score_problems}"]
+        config = tiny_config(*sizes, "algorithm=reinforce", "optim.lr=0.01", f"rollout.refresh_every={refresh_every}")
+        parts, progress = (
+            build_components(config, ensure_base_model(config, bases_dir), LocalLauncher()),
+            TrialProgress(),
+        )
+        return [train_step(step, parts, progress, silent) for step in (1, 2)]
+
+    (first, stale), (_, fresh) = train("null"), train(1)
+    assert abs(first[keys.ROLLOUT_KL_K1]) < 1e-5 < 0.02 < fresh[keys.ROLLOUT_KL_K1]
+    assert stale[keys.ROLLOUT_KL_K1] == pytest.approx(fresh[keys.ROLLOUT_KL_K1], rel=0.3)
+    assert stale[keys.ROLLOUT_ENTROPY] == pytest.approx(fresh[keys.ROLLOUT_ENTROPY], rel=0.1)
+    assert stale.keys() >= {key for key in fresh if key.startswith("rollout/")}
 
 
 def test_the_time_of_a_step_covers_all_its_work(stage: Stage, tiny_config: Compose) -> None:

@@ -1,5 +1,6 @@
 """Samples, grades and scores the responses of one step, and counts them."""
 
+import math
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -26,13 +27,19 @@ from minrl.core.rollout import Group, Problem, Rollout, Scores, Scoring, is_scor
 from minrl.core.seeds import derive_seed
 from minrl.trainer.algorithm.advantage import apply_random_rewards, depends_on_verdicts, passes_group_filter
 from minrl.trainer.algorithm.custom_functions import load_advantage_function
+from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.recording.checkpoint import TrialProgress
 from minrl.trainer.rewards.correctness import reject_guessed_verdicts
 from minrl.trainer.rewards.overlap import grade_during, grades_in_background
 from minrl.trainer.sampling.multi_turn.branches import ParentEpisodeIndex
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.deferred_reference import defer_references
-from minrl.trainer.step.metric_sample import list_sample_rows, select_metric_sample, shuffle_problems
+from minrl.trainer.step.metric_sample import (
+    estimate_from_new_responses,
+    list_sample_rows,
+    select_metric_sample,
+    shuffle_problems,
+)
 from minrl.trainer.step.partial_scoring import add_policy_scores, score_metric_rows
 from minrl.trainer.step.response import Response, build_responses, responses_to_partial_scores, responses_to_scores
 from minrl.trainer.step.saved_groups import SavedGroups
@@ -173,6 +180,20 @@ class RolloutCollector:
         self.metrics.setdefault(keys.BATCH_FURTHER_PROMPTS, float(num_tried - batch_size))
         self.metrics.setdefault(keys.BATCH_UNFILLED, unfilled / self._config.rollout.prompts_per_step)
         return responses
+
+    def measure_present_policy(self) -> None:
+        """Measures entropy and KL on a few new responses, for a step whose own come from an older policy."""
+        config, problems = self._config, self._components.order.batch(self.number)
+        size = count_scored_responses(config.rollout.score_problems, len(problems), len(problems) * config.rollout.n)
+        n = math.ceil(size / len(problems))
+        chosen = [problems[index] for index in shuffle_problems(problems, config, self.number)[: math.ceil(size / n)]]
+        seed = derive_seed(config.seed, "measure", self.number)
+        with self._time_sampling():
+            groups = self._components.sampler.sample(_number_repeated_problems(chosen), n, seed, None)
+        close_episodes(rollout.episode for group in groups for rollout in group)
+        with self.timer("score"):
+            scores = self._components.engine.score(list(chain.from_iterable(groups)))
+        self.metrics |= estimate_from_new_responses(groups, scores, len(problems), config)
 
     def _passes(self, group: Group) -> bool:
         return passes_group_filter(self._apply_reward_settings(group), self._config.algorithm)

@@ -7,7 +7,7 @@ Weights undo both choices (Cochran, Sampling Techniques, chapters 5, 6 and 10).
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import accumulate, chain, zip_longest
 from statistics import fmean, variance
 
@@ -102,6 +102,18 @@ def estimate_entropy_and_kl(
     ):
         metrics[key], metrics[error_key] = _estimate_per_token(own_sample, sums, lengths)
     return metrics
+
+
+def estimate_from_new_responses(
+    groups: Sequence[Sequence[Rollout]], scores: Scores, num_problems: int, config: TrialConfig
+) -> dict[str, float]:
+    """`estimate_entropy_and_kl` for a step of `num_problems`, from only these responses to some of them."""
+    ends = accumulate(map(len, groups))
+    rows = [range(end - len(group), end) for group, end in zip(groups, ends, strict=True)]
+    sample = [GroupSample(config.rollout.n, (), drawn) for drawn in (*rows, *[()] * (num_problems - len(groups)))]
+    without_entropies = [[replace(rollout, entropies=None) for rollout in group] for group in groups]
+    metrics = estimate_entropy_and_kl(without_entropies, sample, scores)
+    return {key: value for key, value in metrics.items() if config.rollout.score_problems or "_error" not in key}
 
 
 def _sum(values: Tensor) -> float:
