@@ -64,7 +64,6 @@ class Family:
 
     unused: tensors in the published files that transformers does not load.
     packs: whether PyTorch's kernel for packed sequences suits it.
-    vllm: whether vLLM samples it. If False, the dry run must reject `rollout=vllm`. None: it cannot run on a CPU.
     """
 
     title: str
@@ -73,7 +72,6 @@ class Family:
     unused: tuple[str, ...] = ()
     auto_class: str = "AutoModelForCausalLM"
     has_experts: bool = False
-    vllm: bool | None = False
     packs: bool = True
 
 
@@ -82,17 +80,15 @@ FAMILIES = {
         "Llama 3",
         "LlamaForCausalLM",
         TEXT | {"rope_theta": 5e5, "rope_scaling": LLAMA_ROPE, "tie_word_embeddings": True},
-        vllm=True,
     ),
     "qwen2_5": Family(
         "Qwen2.5",
         "Qwen2ForCausalLM",
         TEXT | {"rope_theta": 1e6, "sliding_window": 8, "use_sliding_window": False},
-        vllm=True,
     ),
-    "qwen3": Family("Qwen3", "Qwen3ForCausalLM", TEXT | {"head_dim": 64, "tie_word_embeddings": True}, vllm=True),
+    "qwen3": Family("Qwen3", "Qwen3ForCausalLM", TEXT | {"head_dim": 64, "tie_word_embeddings": True}),
     "qwen3_moe": Family(
-        "Qwen3-MoE", "Qwen3MoeForCausalLM", TEXT | EXPERTS | {"norm_topk_prob": True}, has_experts=True, vllm=True
+        "Qwen3-MoE", "Qwen3MoeForCausalLM", TEXT | EXPERTS | {"norm_topk_prob": True}, has_experts=True
     ),
     "qwen3_vl": Family(
         "Qwen3-VL, on text",
@@ -115,7 +111,7 @@ FAMILIES = {
         has_experts=True,
         packs=False,
     ),
-    "gemma3_text": Family("Gemma 3, 1B and below", "Gemma3ForCausalLM", TEXT | SLIDING, vllm=True),
+    "gemma3_text": Family("Gemma 3, 1B and below", "Gemma3ForCausalLM", TEXT | SLIDING),
     "gemma3": Family(
         "Gemma 3",
         "Gemma3ForConditionalGeneration",
@@ -166,15 +162,12 @@ FAMILIES = {
         has_experts=True,
         packs=False,
     ),
-    "olmo3": Family(
-        "OLMo 3", "Olmo3ForCausalLM", TEXT | SLIDING | {"rope_theta": 5e5, "rope_scaling": YARN}, vllm=True
-    ),
+    "olmo3": Family("OLMo 3", "Olmo3ForCausalLM", TEXT | SLIDING | {"rope_theta": 5e5, "rope_scaling": YARN}),
     "lfm2": Family(
         "LFM2",
         "Lfm2ForCausalLM",
         {key: value for key, value in TEXT.items() if key != "intermediate_size"}
         | {"block_ff_dim": 96, "block_multiple_of": 32, "block_dim": 64, "conv_dim": 64, "full_attn_idxs": [1]},
-        vllm=None,
         packs=False,
     ),
     "ministral3": Family(
@@ -207,7 +200,7 @@ FAMILIES = {
             "num_local_experts": 4,
             "num_experts_per_tok": 2,
             "rope_theta": 150000,
-            "rope_scaling": YARN,
+            "rope_scaling": YARN | {"beta_fast": 32.0, "beta_slow": 1.0, "truncate": False},
             "quantization_config": {
                 "quant_method": "mxfp4",
                 "modules_to_not_convert": ["model.layers.*.self_attn", "model.layers.*.mlp.router", "lm_head"],

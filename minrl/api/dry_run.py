@@ -16,6 +16,7 @@ from minrl.sweeps.planning.estimate.machine_plan import (
     place_on_local_gpus,
     print_machine_plan,
 )
+from minrl.sweeps.planning.estimate.measured_lengths import with_measured_lengths
 from minrl.sweeps.planning.estimate.needs import (
     describe_disk_needs,
     print_estimates,
@@ -181,6 +182,10 @@ def _print_resource_estimates(
     It prints the memory of a trial and the disk space only with `details`, or for a named `machine`.
     """
     trials, (fewest, to_run) = sweep.trials, sweep.bound_search(sweep.select_untrained(sweep.unfinished))
+    measured = {trial.directory: trial for trial in with_measured_lengths(trials, sweep.runs_dir)}
+    trials, fewest, to_run = (
+        [measured.get(trial.directory, trial) for trial in part] for part in (trials, fewest, to_run)
+    )
     concurrency = options.concurrency or sweep.spec.concurrency
     if len(fewest) < len(to_run):
         console.print(f"the estimates are for the search's most trials, {len(to_run)}")

@@ -36,6 +36,7 @@ model:
   lora_rank: 0
   lora_alpha: 32.0
   chat_template: null
+  response_template: null
 rollout:
   temperature: 1.0
   refresh_every: 1
@@ -55,6 +56,7 @@ trainer:
 evaluation:
   temperature: null
   top_p: 1.0
+  top_k: 0
   tuning: false
   mean_of_sets: false
   max_response_length: null

@@ -14,7 +14,13 @@ from typing import TYPE_CHECKING, Any, cast, get_type_hints
 
 from minrl.config.backslashes import check_no_lost_backslash
 from minrl.config.bare_words import reject_bare_word
-from minrl.config.chat_template import CHAT_TEMPLATE_KEY, read_template_setting
+from minrl.config.chat_template import (
+    CHAT_TEMPLATE_KEY,
+    RESPONSE_TEMPLATE_KEY,
+    TEMPLATE_NAMES,
+    read_response_template_setting,
+    read_template_setting,
+)
 from minrl.config.choices import Reward
 from minrl.config.dependent_defaults import choose_dependent_defaults
 from minrl.config.model import LORA_LR_FACTOR, TOY_SIZE_SETTINGS
@@ -298,8 +304,8 @@ def _to_validated_config(content: DictConfig) -> TrialConfig:
     if config.model.path is not None:  # the sizes of a scale's toy model must not distinguish two trials
         defaults = {name: getattr(ModelConfig, name) for name in TOY_SIZE_SETTINGS}
         config = replace(config, model=replace(config.model, **defaults))
-    if "chat_template" in config.model.chat_template_kwargs:
-        raise ConfigError(f"model.chat_template_kwargs.chat_template is not supported: set {CHAT_TEMPLATE_KEY}")
+    for name in TEMPLATE_NAMES.intersection(config.model.chat_template_kwargs):
+        raise ConfigError(f"model.chat_template_kwargs.{name} is not supported: set model.{name}")
     validate_config(config)
     return config
 
@@ -338,6 +344,8 @@ def _apply_override(content: Any, text: str) -> None:
             value = "${seed}"  # resolved to the trial's seed later
         if override.key_or_group == CHAT_TEMPLATE_KEY and value is not None:
             value = read_template_setting(str(value))
+        if override.key_or_group == RESPONSE_TEMPLATE_KEY and value is not None:
+            value = read_response_template_setting(str(value))
         if override.key_or_group in (REWARD_KEY, "task.tools") and isinstance(value, list):
             value = ",".join(map(str, value))
         if (

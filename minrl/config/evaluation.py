@@ -17,6 +17,8 @@ class EvaluationConfig:
     """Sampling temperature; 0 takes the most likely token, and null the temperature of training."""
     top_p: float = 1.0
     """Sample from the most likely tokens that have this probability together; 1 for all tokens."""
+    top_k: int = 0
+    """Sample from so many most likely tokens, before `top_p` applies; 0 for all tokens."""
     problems: int = 128
     """Most held-out problems to use."""
     record_problems: int = field(default=8, metadata=OPERATIONAL)

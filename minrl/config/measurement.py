@@ -32,9 +32,9 @@ class SettingRole(Enum):
 # The first match counts. A new setting of the task, the model, the sampler or the engine is `SettingRole.unknown`.
 _PATTERNS_BY_ROLE = {
     SettingRole.sampling: "rollout.temperature rollout.max_response_length evaluation.temperature evaluation.top_p "
-    "evaluation.max_response_length task.max_turns evaluation.max_turns",
+    "evaluation.top_k evaluation.max_response_length task.max_turns evaluation.max_turns",
     SettingRole.grading: "task.params.instruction task.params.system task.params.chat task.environment "
-    "task.params.take task.params.expects model.chat_template "
+    "task.params.take task.params.expects model.chat_template model.response_template "
     "task.params.tolerance task.params.checker task.tools task.tool_params.* task.stops model.chat_template_kwargs.* "
     "task.params.question task.params.question_file task.params.answer task.params.answer_format task.params.choices",
     SettingRole.reward: "task.reward* task.correct_* task.prompt_in_solution_str",
@@ -76,15 +76,16 @@ class SamplingParameter(NamedTuple):
         """An override that gives all variants one value in evaluations. `values` are their current ones."""
         numbers = [float(value) for value in values]
         nearest_to_one = min(numbers, key=lambda number: abs(number - 1))
-        shared = {LENGTH_LIMIT: min(numbers), TURN_LIMIT: max(numbers)}.get(self, nearest_to_one)
+        shared = {TOP_K: min(numbers), LENGTH_LIMIT: min(numbers), TURN_LIMIT: max(numbers)}.get(self, nearest_to_one)
         return f"{self.own}={format_scalar(shared)}"
 
 
 TEMPERATURE = SamplingParameter("temperature", "evaluation.temperature", "rollout.temperature")
 TOP_P = SamplingParameter("top-p", "evaluation.top_p", None)
+TOP_K = SamplingParameter("top-k", "evaluation.top_k", None)
 LENGTH_LIMIT = SamplingParameter("length limit", "evaluation.max_response_length", "rollout.max_response_length")
 TURN_LIMIT = SamplingParameter("limit on turns", "evaluation.max_turns", "task.max_turns")
-SAMPLING_PARAMETERS = (TEMPERATURE, TOP_P, LENGTH_LIMIT, TURN_LIMIT)
+SAMPLING_PARAMETERS = (TEMPERATURE, TOP_P, TOP_K, LENGTH_LIMIT, TURN_LIMIT)
 
 
 def effective_sampling_values(settings: Mapping[str, str], is_held_out: bool = True) -> dict[SamplingParameter, str]:
@@ -97,5 +98,5 @@ def effective_sampling_values(settings: Mapping[str, str], is_held_out: bool = T
         if value != NOT_SET:
             values[parameter] = value
     if values.get(TEMPERATURE) == "0":  # every top-p includes the most likely token
-        values[TOP_P] = "1"
+        values[TOP_P], values[TOP_K] = "1", "0"
     return values

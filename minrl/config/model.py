@@ -120,6 +120,9 @@ class ModelConfig:
     """A Jinja file, or its text, that replaces the model's chat template. The trained model is saved with it."""
     chat_template_kwargs: dict[str, Any] = field(default_factory=dict)
     """Arguments of the model's chat template: `model.chat_template_kwargs.enable_thinking=false`."""
+    response_template: str | None = None
+    """A JSON file that says where a response has its thinking, its answer and its tool calls. It replaces the
+    tokenizer's [response template](models.md#thinking-models)."""
     others: dict[str, Any] = field(default_factory=dict)
     """Frozen models for a step function: `model.others.teacher=PATH`, or `VARIANT@STEP` for a policy of this seed."""
 
@@ -130,8 +133,9 @@ class ModelConfig:
 
     @property
     def template_arguments(self) -> dict[str, Any]:
-        """`chat_template_kwargs` and any `chat_template`, as `apply_chat_template` of transformers takes them."""
-        return self.chat_template_kwargs | ({} if self.chat_template is None else {"chat_template": self.chat_template})
+        """`chat_template_kwargs`, and the templates that replace those of the tokenizer."""
+        templates = {"chat_template": self.chat_template, "response_template": self.response_template}
+        return self.chat_template_kwargs | {name: text for name, text in templates.items() if text is not None}
 
 
 def list_model_paths(models: Iterable[ModelConfig]) -> list[str]:

@@ -81,6 +81,7 @@ VERL_SETTINGS = (
     PortedSetting("rollout.gpu_memory_utilization", "rollout.gpu_memory_utilization"),
     PortedSetting("rollout.val_kwargs.n", "evaluation.k"),
     PortedSetting("rollout.val_kwargs.temperature", "evaluation.temperature"),
+    PortedSetting("rollout.val_kwargs.top_k", "evaluation.top_k", "0 for all tokens, and not -1"),
     PortedSetting("rollout.val_kwargs.top_p", "evaluation.top_p", "training always samples with top-p 1"),
     PortedSetting("trainer.total_training_steps", "trainer.steps"),
     PortedSetting("trainer.test_freq", "evaluation.every"),

@@ -13,6 +13,7 @@ RESPONSES_PER_RANK = 8192  # in one call; their tokens take about 0.3 GB of the 
 class SamplingOptions:
     """Samples from softmax(logits / temperature), limited to the most likely tokens with total probability `top_p`.
 
+    A `top_k` above 0 first limits them to so many.
     Temperature 0 takes the most likely token. Without `stops`, every response reaches its length limit, for rehearsals.
     `logprobs_of` are the ids of the problems whose responses need log-probabilities; None for all. It changes no token.
     `max_tokens` replaces the sampler's own limit on the length of responses.
@@ -21,6 +22,7 @@ class SamplingOptions:
     temperature: float = 1.0
     top_p: float = 1.0
     stops: bool = True
+    top_k: int = field(default=0, kw_only=True)
     logprobs_of: frozenset[str] | None = field(default=None, compare=False)
     max_tokens: int | None = field(default=None, compare=False)
 
@@ -41,7 +43,11 @@ def train_sampling_options(config: TrialConfig) -> SamplingOptions:
 def eval_sampling_options(config: TrialConfig) -> SamplingOptions:
     """How evaluations sample: like training, unless `evaluation` has other settings."""
     temperature = config.evaluation.temperature
-    return SamplingOptions(config.rollout.temperature if temperature is None else temperature, config.evaluation.top_p)
+    return SamplingOptions(
+        config.rollout.temperature if temperature is None else temperature,
+        config.evaluation.top_p,
+        top_k=config.evaluation.top_k,
+    )
 
 
 def longest_response_limit(config: TrialConfig) -> int:
@@ -51,7 +57,7 @@ def longest_response_limit(config: TrialConfig) -> int:
 
 def with_greedy_evaluation(config: TrialConfig) -> TrialConfig:
     """`config` with a final evaluation of one greedy response for each problem."""
-    return replace(config, evaluation=replace(config.evaluation, temperature=0.0, top_p=1.0, final_k=1))
+    return replace(config, evaluation=replace(config.evaluation, temperature=0.0, top_p=1.0, top_k=0, final_k=1))
 
 
 def with_cpu_sampler(rollout: RolloutConfig) -> RolloutConfig:

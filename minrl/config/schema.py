@@ -268,6 +268,9 @@ class RolloutConfig:
     """Sample for this many steps at once. 1 is on-policy; null samples from the base model only (offline)."""
     max_response_length: int = 64
     """Most tokens of a response, with all its turns and the replies between them. Longer ones are cut off."""
+    expected_response_length: int | None = field(default=None, metadata=OPERATIONAL, kw_only=True)
+    """The mean tokens of a response, for the forecast of time and disk space. With null, the dry run takes them from a
+    finished trial or a rehearsal, or else from public runs of models that do not think."""
     max_tokens_in_flight: int = field(default=65536, metadata=OPERATIONAL)
     """Most tokens that are sampled at once, with padding. Lower it to save memory."""
     max_prompt_length: int = 1024

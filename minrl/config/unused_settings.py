@@ -32,7 +32,9 @@ UNUSED_BY_EVALUATE: UnusedSettings = {
     "seed": "write --seed",
     "evaluation.k": "write --k",
     "evaluation.problems": "write --problems",
-    **dict.fromkeys(("evaluation.temperature", "evaluation.top_p", "evaluation.max_response_length")),
+    **dict.fromkeys(
+        ("evaluation.temperature", "evaluation.top_p", "evaluation.top_k", "evaluation.max_response_length")
+    ),
     "evaluation.max_turns": None,
     "evaluation": "--k, --problems, --show and --out say what is evaluated, shown and written",
     "rollout.n": "write --k",
@@ -42,6 +44,7 @@ UNUSED_BY_EVALUATE: UnusedSettings = {
     "rollout.prompts_per_step": "write --problems",
     "rollout.max_prompt_length": "there is room for every prompt that the model has positions for, so leave it out",
     "model.chat_template": None,
+    "model.response_template": None,
     "model.chat_template_kwargs": None,
     "model": "the model is the one that is named first, MODEL",
     "engine.dtype": None,
@@ -80,6 +83,7 @@ def find_unused_axes(config: TrialConfig) -> UnusedSettings:
             "model.path",
             "model.sft",
             "model.chat_template",
+            "model.response_template",
             "model.chat_template_kwargs",
             "model.others",
             *LORA_SETTINGS,

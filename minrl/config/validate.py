@@ -75,6 +75,9 @@ def _rollout_errors(config: TrialConfig) -> Iterator[str]:
     limit = config.evaluation.max_response_length
     if limit is not None and limit < 1:
         yield f"evaluation.max_response_length={limit} must be 1 or more, or null for the limit of training"
+    expected = config.rollout.expected_response_length
+    if expected is not None and expected < 1:
+        yield f"rollout.expected_response_length={expected} must be 1 or more, or null"
     share = config.rollout.gpu_memory_utilization
     if share is not None and not 0 < share < 1:
         yield (
@@ -94,6 +97,8 @@ def find_sampling_errors(
         yield f"{temperature_name} {evaluation.temperature} must not be negative: 0 takes the most likely token"
     if not 0 < evaluation.top_p <= 1:
         yield f"{top_p_name} {evaluation.top_p} must be above 0 and at most 1: 1 samples from all tokens"
+    if evaluation.top_k < 0:
+        yield f"evaluation.top_k={evaluation.top_k} must not be negative: 0 samples from all tokens"
     if evaluation.temperature == 0 and k > 1:
         yield f"{temperature_name} 0 gives the same response each time: set {k1_advice}"
 

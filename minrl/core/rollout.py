@@ -122,6 +122,7 @@ class Problem(PickledByPosition):
         draw: Set by minrl, so that two requests for one problem get different random numbers.
         episode_history: Set by minrl in a response's problem, so that a branch from that response has the earlier
             turns.
+        thinking_marks: Set by the sampler for a model with unusual marks around its thinking.
 
     Example:
         >>> problem = minrl.Problem("1", "What is 2 + 3?", "5", "sums", "easy")
@@ -144,6 +145,7 @@ class Problem(PickledByPosition):
     hidden: str = ""
     draw: str = field(default="", compare=False, repr=False)
     episode_history: EpisodeHistory | None = field(default=None, compare=False, repr=False, kw_only=True)
+    thinking_marks: tuple[tuple[str, str], ...] = field(default=(), compare=False, repr=False, kw_only=True)
 
     @property
     def asked(self) -> tuple[object, ...]:
@@ -221,12 +223,14 @@ class PlayedTurn(PickledByPosition):
         calls: The tool calls in the message, with their results.
         reply: What the task's ``reply`` returned for it.
         forced: The start of `text` that comes from `Problem.prefix`.
+        message: The turn as a response template has parsed it, with its thinking apart from its ``content``.
     """
 
     text: str
     calls: tuple[ToolCall, ...] = ()
     reply: str | None = None
     forced: str = ""
+    message: Mapping[str, Any] | None = field(default=None, compare=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -487,3 +487,7 @@ def _parse_metric_lines(text: bytes) -> list[MetricLine]:
     """The intact lines. They are parsed as one list, so that they share the names of their metrics."""
     bodies = filter(None, map(_verified_line_body, text.split(b"\n")))
     return [MetricLine(**entries) for entries in json.loads(b"[%b]" % b",".join(bodies))]
+
+
+def get_rehearsal_report(runs_dir: Path, sweep: str) -> Path:
+    return runs_dir / "reports" / f"{sweep}-rehearsal.json"

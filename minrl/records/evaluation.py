@@ -64,6 +64,7 @@ class Sampling:
     greedy: bool  # each problem gets one greedy response, too
     sampler: GeneratorBackend
     dtype: Dtype
+    top_k: int = 0
 
 
 @dataclass(frozen=True)
@@ -141,6 +142,7 @@ class Evaluation:
                 greedy=settings.greedy,
                 sampler=config.rollout.backend,
                 dtype=config.engine.dtype,
+                top_k=options.top_k,
             ),
             Grader(
                 reward=task.reward,
@@ -188,6 +190,7 @@ class Evaluation:
             mean_of_sets=problems.mean_of_sets,
             temperature=sampling.temperature,
             top_p=sampling.top_p,
+            top_k=sampling.top_k,
             max_response_length=sampling.max_response_length,
             max_turns=sampling.max_turns,
             greedy=sampling.greedy,
@@ -208,12 +211,14 @@ class Evaluation:
 
     def as_greedy(self) -> Self:
         """The evaluation with one greedy response to each problem."""
-        return replace(self, sampling=replace(self.sampling, temperature=0.0, top_p=1.0)).with_responses(1)
+        return replace(self, sampling=replace(self.sampling, temperature=0.0, top_p=1.0, top_k=0)).with_responses(1)
 
     def to_dict(self) -> dict[str, Any]:
         """The parts that decide what is measured, for JSON. They may have secrets."""
         content = asdict(self)
         del content["execution"], content["problems"]["sources"]
+        if not self.sampling.top_k:  # stored results have the hash of a value without it
+            del content["sampling"]["top_k"]
         return content
 
 

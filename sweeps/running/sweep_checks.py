@@ -15,6 +15,7 @@ from minrl.core.terminal import escape_unprintable
 from minrl.records.display_names import HELD_OUT
 from minrl.sweeps.file.display_names import check_names
 from minrl.sweeps.planning.code import use_kept_code
+from minrl.sweeps.planning.equal_prompts import reject_equal_prompts
 from minrl.sweeps.planning.equal_tokens import describe_sparse_evaluations
 from minrl.sweeps.planning.estimate.duration import compute_local_concurrency
 from minrl.sweeps.planning.estimate.needs import print_warning
@@ -166,6 +167,8 @@ def check_sweep_data(sweep: PlannedSweep, console: Console) -> None:
             if data_key in to_run:
                 raise ConfigError(f"{sweep.spec.source}: variant {trial.identity.variant}: {error}") from error
             notes.append(str(error))
+    if to_run:
+        reject_equal_prompts(trials, sweep.spec.source)
     _check_benchmark_names(sweep)
     for note in dict.fromkeys(notes):
         print_warning(escape_unprintable(note), console)

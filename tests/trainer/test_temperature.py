@@ -20,7 +20,7 @@ from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.sampling import RolloutSource
-from minrl.trainer.sampling.decoding.draw import apply_temperature_and_top_p
+from minrl.trainer.sampling.decoding.draw import shape_logits
 from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
 from tests.hot_path import build_native, build_transformers
 
@@ -93,7 +93,7 @@ def test_a_lower_temperature_sharpens_what_is_drawn() -> None:
 @pytest.mark.parametrize(("temperature", "top_p"), [(0.6, 0.95), (1.0, 0.5), (2.0, 0.1), (1.0, 1e-6)])
 def test_top_p_keeps_the_tokens_that_transformers_keeps(temperature: float, top_p: float) -> None:
     logits = 3 * torch.randn(50, 300, generator=torch.Generator().manual_seed(0))
-    found = apply_temperature_and_top_p(logits, SamplingOptions(temperature, top_p))
+    found = shape_logits(logits, SamplingOptions(temperature, top_p))
     ids = torch.zeros(50, 1, dtype=torch.long)
     expected = TopPLogitsWarper(top_p)(ids, TemperatureLogitsWarper(temperature)(ids, logits))
     assert torch.equal(found.isfinite(), expected.isfinite())

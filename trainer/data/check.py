@@ -34,6 +34,7 @@ from minrl.trainer.models.prompt_lengths import (
     get_context_length,
 )
 from minrl.trainer.models.templated_prompts import TEMPLATE_MARK
+from minrl.trainer.models.thinking_marks import find_thinking_marks
 from minrl.trainer.sampling.multi_turn.check import (
     build_chat_format,
     check_chat_format,
@@ -137,7 +138,7 @@ def _check_fine_tuning(config: TrialConfig, task: Task) -> list[str]:
     return notes
 
 
-def find_model_files(model: ModelConfig) -> Path | None:
+def find_model_files(model: ModelConfig, may_download: bool = True) -> Path | None:
     """A folder with the configuration and tokenizer of a given model; None if they are not available."""
     if model.path is None:
         return None
@@ -145,7 +146,7 @@ def find_model_files(model: ModelConfig) -> Path | None:
         # A folder for planning has only the configuration. transformers would make an empty tokenizer for it.
         names = {file.name for file in folder.iterdir()}
         return None if names <= {"config.json", "generation_config.json"} else folder
-    return find_cached_model_folder(model.path) or download_without_weights(model.path)
+    return find_cached_model_folder(model.path) or (download_without_weights(model.path) if may_download else None)
 
 
 def _check_prepared_datasets(config: TrialConfig) -> list[str]:
@@ -229,6 +230,8 @@ def _check_prompts(
         "the model" if is_pretrained(config.model) else TOY_MODEL_LABEL,
     )
     check_response_prefixes(config, tokenizer, problems)
+    if any(problem.chat is not False for problem in problems):
+        find_thinking_marks(tokenizer)
     notes = []
     if is_multi_turn_task(task, config.task):
         eos_tokens = get_eos_token_ids(read_generation_config(files, model_config), model_config, tokenizer)

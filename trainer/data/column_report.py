@@ -42,6 +42,7 @@ from minrl.trainer.data.templates import format_template_variable, is_template
 from minrl.trainer.models.templated_prompts import is_templated_prompt
 
 SOLUTION_END_CHARS = 40  # last characters of a worked solution, which state the reference
+REQUEST_COLUMN = "responses_create_params"  # in NeMo Gym's rows, the whole request to the model
 _CHOICE_NAMES = re.compile(r"choice|option|ending|candidate|distractor|incorrect|wrong", re.IGNORECASE)
 _PASSAGE_NAMES = re.compile(
     r"(?:^|[\W_])(?:passage|context|ctx|body|story|article|paragraph|premise|hypothesis|table|input|instruction|"
@@ -126,6 +127,14 @@ def build_column_report(
         warnings.append(
             f"{reader.source}: the tool settings in {', '.join(map(repr, tools))} are unused, so the model gets no "
             "tools or replies from them. Give all rows the same tools with task.tools=FILE.py:FUNCTION"
+        )
+    if any(name.partition(".")[0] == REQUEST_COLUMN for name in unseen) and not any(
+        name.partition(".")[0] == REQUEST_COLUMN for name in reader.question.columns
+    ):
+        warnings.append(
+            f"{reader.source}: {REQUEST_COLUMN!r} is unused, so the model gets no system message from it. For its "
+            f"messages, set {reader.settings.name('question')}={REQUEST_COLUMN}.input. All rows share one switch for "
+            "thinking, in model.chat_template_kwargs"
         )
     rows = [row for _, row in reader.sample]
     if message := describe_missing_header(reader.settings, reader.source, reader.columns, rows):

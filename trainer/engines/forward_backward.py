@@ -135,7 +135,7 @@ class MicroBatchRunner:
         """
         values = list_loss_values(mini, scores, algorithm, self._max_response_length)
         micro_batches, run_policy = self.local_micro_batches(policy, mini, algorithm), partial(self._run, policy)
-        other_sums = [self._sum_skipped_samples(mini, values, scores, algorithm)]
+        other_sums: list[Mapping[str, Tensor]] = [self._sum_skipped_samples(mini, values, scores, algorithm)]
         if algorithm.loss is not None and load_loss_function(algorithm).compares_responses:
             share = self._packer.pack(policy, mini.rollouts, None, micro_batches).score(run_policy)
             outputs = {row: pair for each in self._gather(share) for row, pair in each.items()}

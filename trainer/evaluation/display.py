@@ -42,6 +42,7 @@ def describe_evaluation_plan(plan: EvaluationPlan) -> Iterator[str]:
             "greedy decoding"
             if sampling.is_greedy
             else f"sampled at temperature {sampling.temperature:g}, top-p {sampling.top_p:g}"
+            + (f", top-k {sampling.top_k}" if sampling.top_k else "")
         )
     longest = max(max(lengths) for lengths in plan.prompts)
     yield f"responses of at most {plan.limit:,} tokens, {plan.length_from}; prompts of at most {longest:,}"

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from minrl.core.rollout import Group, Verdict
 from minrl.trainer.custom_code.task_protocols import AnsweringTask
+from minrl.trainer.models.thinking import with_usual_tags
 
 
 def majority_vote_accuracy(task: AnsweringTask, groups: Sequence[Group]) -> float | None:
@@ -24,7 +25,7 @@ def majority_vote_accuracy(task: AnsweringTask, groups: Sequence[Group]) -> floa
 
 
 def _is_majority_correct(task: AnsweringTask, group: Group) -> bool:
-    answers = [task.answer(group.problem.thinking_tag + rollout.response) for rollout in group.rollouts]
+    answers = [task.answer(with_usual_tags(group.problem, rollout.response)) for rollout in group.rollouts]
     votes = Counter(answer for answer in answers if answer is not None)
     if not votes:
         return False

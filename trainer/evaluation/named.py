@@ -27,6 +27,7 @@ FINAL_SETTINGS = frozenset(
     for name in (
         "temperature",
         "top_p",
+        "top_k",
         "max_response_length",
         "max_turns",
         "mean_of_sets",
@@ -118,7 +119,13 @@ def _list_implied_overrides(trial: TrialConfig, settings: Sequence[str]) -> list
         else:
             implied.append("task=math")
     if is_greedy(settings):
-        implied += ["evaluation.k=1", "evaluation.final_k=1", "evaluation.top_p=1.0", "evaluation.greedy=true"]
+        implied += [
+            "evaluation.k=1",
+            "evaluation.final_k=1",
+            "evaluation.top_p=1.0",
+            "evaluation.top_k=0",
+            "evaluation.greedy=true",
+        ]
     elif trial.evaluation.final_k is None:
         implied.append(f"evaluation.final_k={trial.evaluation.k}")
     return implied

@@ -10,36 +10,31 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class Family:
-    """The properties of a model on which a faster path relies.
+    """The properties of a model on which a faster path, or LoRA, relies.
 
     Attributes:
         shares_prefixes: It uses the given positions, and passes extra arguments on to attention (`tree_attention`).
         has_plain_logits: Its logits are the head's output, so loading needs no pass to find out (`logit_transforms`).
         has_llama_layers: Its layers have Llama's norms and gated SiLU (`fused_kernels`).
         decodes_natively: They also have the attention that `trainer.sampling.decoding.network` computes.
-        keeps_weights_in_vllm: vLLM keeps the names and values of its weights, and only joins some matrices.
+        has_mamba_layers: peft refuses to adapt their `out_proj`.
     """
 
     shares_prefixes: bool = False
     has_plain_logits: bool = False
     has_llama_layers: bool = False
     decodes_natively: bool = False
-    keeps_weights_in_vllm: bool = False
+    has_mamba_layers: bool = False
 
 
-_LIKE_LLAMA = Family(
-    shares_prefixes=True,
-    has_plain_logits=True,
-    has_llama_layers=True,
-    decodes_natively=True,
-    keeps_weights_in_vllm=True,
-)
+_LIKE_LLAMA = Family(shares_prefixes=True, has_plain_logits=True, has_llama_layers=True, decodes_natively=True)
 FAMILIES: Mapping[str, Family] = {
     "llama": _LIKE_LLAMA,
     "qwen2": _LIKE_LLAMA,
     "qwen3": _LIKE_LLAMA,
     "qwen3_moe": Family(shares_prefixes=True),
     "gpt2": Family(has_plain_logits=True),
+    **dict.fromkeys(("nemotron_h", "falcon_h1", "falcon_mamba", "mamba", "mamba2"), Family(has_mamba_layers=True)),
 }
 
 

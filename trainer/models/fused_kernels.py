@@ -40,7 +40,8 @@ def _norm_forward(norm: Any, states: Tensor, feeds_projections: bool) -> Tensor:
     """Under autocast, each projection that reads the result would round it, and store its own copy."""
     is_rounded = feeds_projections and torch.is_autocast_enabled(states.device.type)
     rows, dtype = states.reshape(-1, states.shape[-1]), torch.bfloat16 if is_rounded else None
-    return compile_once(_rms_norm)(rows, norm.weight, norm.variance_epsilon, dtype).view(states.shape)
+    normalized: Tensor = compile_once(_rms_norm)(rows, norm.weight, norm.variance_epsilon, dtype)
+    return normalized.view(states.shape)
 
 
 def _mlp_forward(mlp: Any, states: Tensor) -> Tensor:

@@ -64,16 +64,15 @@ def score_targets(head: torch.nn.Module, hidden: Tensor, targets: Tensor, option
 
 
 def _score_chunk(head: torch.nn.Module, hidden: Tensor, targets: Tensor, options: HeadOptions) -> tuple[Tensor, ...]:
-    transform, results = get_logit_transform(head), tuple[Tensor, ...]()
+    transform = get_logit_transform(head)
     if options.is_fused:
-        results = FusedKernel.apply(head(hidden), targets, transform.at_temperature(options.temperature))
+        results = tuple(FusedKernel.apply(head(hidden), targets, transform.at_temperature(options.temperature)))
         return results if options.with_entropies else (results[0].detach(),)
     logits = transform(head(hidden).float())
     if options.temperature != 1:
         logits.div_(options.temperature)
     if options.with_entropies:
-        results = PlainKernel.apply(logits, targets)
-        return results
+        return tuple(PlainKernel.apply(logits, targets))
     slices = _iter_row_slices(logits := logits.detach())
     return (torch.cat([torch.log_softmax(logits[rows], -1).gather(-1, targets[rows, None])[:, 0] for rows in slices]),)
 

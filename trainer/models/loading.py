@@ -5,6 +5,7 @@ transformers only logs a tensor that is missing or left over. It then trains ran
 So load models only here. `Engine.weights` includes stored buffers, and each copy and save checks that it is complete.
 """
 
+import copy
 import logging
 import re
 from collections.abc import Collection, Iterator, Mapping
@@ -78,6 +79,14 @@ def build_meta_model(hf_config: PreTrainedConfig) -> PreTrainedModel:
     return model
 
 
+def describe_trained_model(stored: PreTrainedConfig) -> PreTrainedConfig:
+    """The configuration of the model that `load_checked_model` makes of files with this one."""
+    model_class, hf_config = _choose_model_class(copy.deepcopy(stored))
+    hf_config.architectures = [model_class.__name__]
+    vars(hf_config).pop("quantization_config", None)
+    return hf_config
+
+
 def choose_padded_attention(model_class: type[PreTrainedModel]) -> str:
     """sdpa, unless the family needs more than it offers, such as the attention sinks of gpt-oss."""
     return "sdpa" if model_class._supports_sdpa else "eager"
@@ -88,6 +97,17 @@ def get_language_model(model: PreTrainedModel) -> PreTrainedModel:
     is_multimodal = model.config.get_text_config(decoder=True) is not model.config
     decoder: PreTrainedModel = model.get_decoder() if is_multimodal else model
     return decoder
+
+
+def count_cached_values(model: PreTrainedModel) -> int:
+    """The keys and values of one token in all layers. Recurrent layers, and those that read another's, have none."""
+    decoder = get_language_model(model)
+    if widths := [layer.out_features for name, layer in decoder.named_modules() if name.endswith(".k_proj")]:
+        return int(2 * sum(widths))
+    config = decoder.config
+    head_size = getattr(config, "head_dim", None) or config.hidden_size // config.num_attention_heads
+    kv_heads = getattr(config, "num_key_value_heads", None) or config.num_attention_heads
+    return int(2 * config.num_hidden_layers * kv_heads * head_size)
 
 
 def find_decoder_name(model: PreTrainedModel) -> str:

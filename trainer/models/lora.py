@@ -35,6 +35,7 @@ from minrl.trainer.models.adapter_weights import (
     pair_with_adapters,
 )
 from minrl.trainer.models.build import load_policy, load_policy_and_reference, load_policy_for_training
+from minrl.trainer.models.family import get_family
 from minrl.trainer.models.loading import get_language_model
 
 ADAPTER_NAME = "default"  # peft's name for a single adapter
@@ -60,7 +61,7 @@ def add_lora_adapters(model: PreTrainedModel, config: ModelConfig, seed: int) ->
     """
     from peft import LoraConfig, inject_adapter_in_model
 
-    linear_layers = list_linear_layers(model)
+    linear_layers = list_adapted_layers(model)
     text_modules = set(get_language_model(model).modules())
     targets = list_target_modules(model, linear_layers)
     settings = LoraConfig(
@@ -96,6 +97,14 @@ def list_linear_layers(model: PreTrainedModel) -> dict[str, nn.Module]:
     head = model.get_output_embeddings()
     modules = model.named_modules()
     return {name: module for name, module in modules if isinstance(module, nn.Linear | Conv1D) and module is not head}
+
+
+def list_adapted_layers(model: PreTrainedModel) -> dict[str, nn.Module]:
+    """The linear layers that get adapters. Mamba's kernel reads the weight of its `out_proj`, and would skip one."""
+    layers = list_linear_layers(model)
+    if not get_family(model.config.to_dict()).has_mamba_layers:
+        return layers
+    return {name: layer for name, layer in layers.items() if not name.endswith(".out_proj")}
 
 
 def list_target_modules(model: nn.Module, layers: Collection[str]) -> list[str]:

@@ -21,7 +21,7 @@ from minrl.trainer.models.loading import (
     load_hf_config,
     read_quantization,
 )
-from minrl.trainer.models.lora import add_lora_adapters, list_linear_layers
+from minrl.trainer.models.lora import add_lora_adapters, list_adapted_layers
 from minrl.trainer.models.weight_files import list_weight_files, read_meta_tensors
 
 
@@ -75,11 +75,11 @@ def _describe_frozen_weights(model: PreTrainedModel, has_lora: bool) -> Iterator
     if not has_lora:
         return
     embeddings = [module for module in model.modules() if isinstance(module, nn.Embedding)]
-    usual = [*list_linear_layers(model).values(), *embeddings, model.get_output_embeddings()]
+    usual = [*list_adapted_layers(model).values(), *embeddings, model.get_output_embeddings()]
     usual_weights = {parameter for module in usual for parameter in module.parameters()}
     matrices = {name for name, weight in parameters.items() if weight.dim() > 1 and weight not in usual_weights}
     if unadapted := matrices - frozen:
-        reason = "adapts no experts" if any("experts" in name for name in unadapted) else "adapts only linear layers"
+        reason = "adapts no experts" if any("experts" in name for name in unadapted) else "cannot adapt them"
         yield (
             f"{_describe_weight_share(unadapted, parameters)} stay frozen, because LoRA {reason}: "
             "set model.lora_rank=0 to train them"

@@ -11,9 +11,9 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from minrl.config.chat_template import CHAT_TEMPLATE_KEY
+from minrl.config.chat_template import CHAT_TEMPLATE_KEY, TEMPLATE_NAMES
 from minrl.core.errors import ConfigError, did_you_mean
-from minrl.core.rollout import Problem, Turn
+from minrl.core.rollout import Continuation, Problem, Turn
 from minrl.records.environment import TrialEnvironment
 from minrl.trainer.models.config_files import (
     TEMPLATE_DATE,
@@ -22,8 +22,10 @@ from minrl.trainer.models.config_files import (
     read_chat_template,
     render_chat_from_files,
 )
+from minrl.trainer.models.response_templates import set_response_template
 from minrl.trainer.models.templated_prompts import BOS_MARK, is_templated_prompt
 from minrl.trainer.models.thinking import find_trailing_thinking_tag
+from minrl.trainer.models.thinking_marks import find_thinking_marks
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -53,12 +55,14 @@ class PromptText(NamedTuple):
 def set_template_kwargs(tokenizer: PreTrainedTokenizerBase, kwargs: Mapping[str, Any]) -> None:
     """Passes `kwargs` to the chat template in all prompts that this tokenizer encodes here.
 
-    A `chat_template` among them replaces the template. Raises `ConfigError` for an argument that it never reads.
+    Templates among them replace its own. Raises `ConfigError` for an argument that the chat template never reads.
     """
     if "chat_template" in kwargs:
         tokenizer.chat_template = kwargs["chat_template"]
     text = str(tokenizer.get_chat_template()) if has_chat_template(tokenizer) else None
     check_template_kwargs(text, kwargs, tokenizer.name_or_path or "the model")
+    if "response_template" in kwargs:
+        set_response_template(tokenizer, kwargs["response_template"])
     setattr(tokenizer, _KWARGS_ATTR, dict(kwargs))
 
 
@@ -102,7 +106,9 @@ def check_template_kwargs(text: str | None, kwargs: Mapping[str, Any], model: st
         if (variables := find_template_variables(text)) is None or "messages" not in variables:
             fault = "is not valid Jinja" if variables is None else "never reads `messages`"
             raise ConfigError(f"{CHAT_TEMPLATE_KEY} {fault}: correct the template")
-    for name in sorted(kwargs.keys() - {"chat_template"}):
+    if "response_template" in kwargs and text is None:
+        raise ConfigError(f"model.response_template is set, but {model} has no chat template: leave it out")
+    for name in sorted(kwargs.keys() - TEMPLATE_NAMES):
         if text is None:
             raise ConfigError(f"{SETTING}.{name} is set, but {model} has no chat template: leave it out")
         if name in _RESERVED_VARIABLES:
@@ -118,14 +124,17 @@ def check_template_kwargs(text: str | None, kwargs: Mapping[str, Any], model: st
 def with_thinking_tags(
     tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem], prompts: Sequence[Sequence[int]]
 ) -> list[Problem]:
-    """The problems, with a `thinking_tag` where the encoded prompt opens the thinking."""
-    tags = (find_open_thinking_tag(tokenizer, prompt) for prompt in prompts)
-    return [replace(problem, thinking_tag=tag) if tag else problem for problem, tag in zip(problems, tags, strict=True)]
+    """The problems with the model's `thinking_marks`, and a `thinking_tag` where the encoded prompt opens the thinking.
 
-
-def find_open_thinking_tag(tokenizer: PreTrainedTokenizerBase, prompt: Sequence[int]) -> str:
-    """The tag with which these tokens open the thinking; empty if they do not."""
-    return find_trailing_thinking_tag(str(tokenizer.decode(prompt[-TAIL_TOKENS:], skip_special_tokens=False)))
+    Raises `ConfigError` for a chat in which the end of the thinking is unknown.
+    """
+    tagged = []
+    for problem, prompt in zip(problems, prompts, strict=True):
+        marks = () if problem.chat is False or isinstance(problem, Continuation) else find_thinking_marks(tokenizer)
+        tag = find_trailing_thinking_tag(str(tokenizer.decode(prompt[-TAIL_TOKENS:], skip_special_tokens=False)), marks)
+        is_unchanged = (tag, marks) == (problem.thinking_tag, problem.thinking_marks)
+        tagged.append(problem if is_unchanged else replace(problem, thinking_tag=tag, thinking_marks=marks))
+    return tagged
 
 
 def encode_response_prefix(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> tuple[int, ...]:
@@ -320,7 +329,7 @@ def _check_no_message_dropped(problem: Problem, model: str, render: Callable[[Pr
 
 
 def _make_plain_text_error(kwargs: Mapping[str, Any]) -> ConfigError:
-    setting = CHAT_TEMPLATE_KEY if "chat_template" in kwargs else SETTING
+    setting = next((f"model.{name}" for name in sorted(TEMPLATE_NAMES) if name in kwargs), SETTING)
     return ConfigError(
         f"{setting} is set, but the task's prompts are plain text: leave it out, or set task.params.chat=true"
     )

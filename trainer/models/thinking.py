@@ -1,14 +1,21 @@
 """Separates what a model thinks from what it answers. Pure; linear in the text's length.
 
-If a prompt ends with an opening tag, put that tag before the response: ``problem.thinking_tag + response``.
+Graders read `with_usual_tags(problem, response)`, so they need to know only the tags below.
 """
 
 import re
 from typing import NamedTuple
 
-# Each opening tag with the tag after which the answer begins.
+from minrl.core.errors import ConfigError
+from minrl.core.rollout import Problem
+
+# Patterns of the start and the end of a model's thinking. Without the first, each response starts in it.
+type ThinkingMarks = tuple[tuple[str, str], ...]
+OPENING_TAG, CLOSING_TAG = "<think>", "</think>"
+
+# Each opening tag with the tag after which the answer begins. Many templates that use them show them nowhere.
 THINKING_TAGS = {
-    "<think>": "</think>",  # Qwen3, DeepSeek-R1, SmolLM3, Olmo 3 Think, GLM, Nemotron
+    OPENING_TAG: CLOSING_TAG,  # Qwen3, DeepSeek-R1, SmolLM3, Olmo 3 Think, GLM, Nemotron
     "<thinking>": "</thinking>",
     "[THINK]": "[/THINK]",  # Magistral
     "<|channel|>analysis": "<|channel|>final<|message|>",  # gpt-oss
@@ -27,6 +34,24 @@ class VisibleText(NamedTuple):
 
     earlier: list[str]
     last: str | None
+
+
+def with_usual_tags(problem: Problem, response: str) -> str:
+    """The response after the tag with which its prompt ends, and with `<think>` for the model's own marks."""
+    text = problem.thinking_tag + response
+    for opening, closing in problem.thinking_marks:
+        text = _replace_marks(text, opening or re.escape(OPENING_TAG), closing)
+    return text
+
+
+def _replace_marks(text: str, opening: str, closing: str) -> str:
+    """A closing mark counts only after an opening one, because some also end the answer."""
+    patterns = re.compile(opening, re.DOTALL), re.compile(closing, re.DOTALL)
+    parts, start, is_open = [], 0, False
+    while (mark := patterns[is_open].search(text, start)) and mark[0]:
+        parts += [text[start : mark.start()], CLOSING_TAG if is_open else OPENING_TAG]
+        start, is_open = mark.end(), not is_open
+    return "".join([*parts, text[start:]])
 
 
 def split_at_thinking(response: str) -> VisibleText:
@@ -53,16 +78,27 @@ def text_after_thinking(response: str) -> str | None:
     return split_at_thinking(response).last
 
 
-def close_open_thinking(tag: str, response: str) -> str:
-    """Puts the closing tag before `response`, if the prompt ends with `tag` and the response never closes it."""
-    return f"{THINKING_TAGS[tag]}\n\n{response}" if tag and text_after_thinking(tag + response) is None else response
+def close_open_thinking(problem: Problem, response: str) -> str:
+    """Puts the closing tag before `response`, if the prompt opens the thinking and the response never closes it."""
+    tag = problem.thinking_tag
+    if not tag or text_after_thinking(with_usual_tags(problem, response)) is not None:
+        return response
+    if tag not in THINKING_TAGS:
+        raise ConfigError(f"the prompt ends with {tag!r}, so each example for fine-tuning must close its thinking")
+    return f"{THINKING_TAGS[tag]}\n\n{response}"
 
 
 def has_thinking_tag(text: str) -> bool:
     return _TAG.search(text) is not None
 
 
-def find_trailing_thinking_tag(prompt: str) -> str:
+def find_trailing_thinking_tag(prompt: str, marks: ThinkingMarks = ()) -> str:
     """The opening tag with which a prompt ends, so that the response starts as thinking; empty if there is none."""
-    match = _OPEN_AT_END.search(prompt)
-    return match[1] if match else ""
+    if match := _OPEN_AT_END.search(prompt):
+        return match[1]
+    for opening, closing in marks:
+        if match := re.search(rf"({opening or closing})\s*\Z", prompt, re.DOTALL):
+            return match[1] if opening else ""
+        if not opening:
+            return OPENING_TAG
+    return ""

@@ -66,7 +66,7 @@ def base_model_hash(config: TrialConfig) -> str:
     if pretrained_hash is None:
         shape = {key: value for key, value in model.items() if key not in ("path", "sft", *TRIAL_ONLY_SETTINGS)}
         shape["vocab_size"] = None  # the ids of stored base models include it
-        for key in ("chat_template", "chat_template_kwargs"):
+        for key in ("chat_template", "chat_template_kwargs", "response_template"):
             if not shape[key]:
                 del shape[key]
         version = toy_training_version(task_module_name(config.task.name))

@@ -5,7 +5,7 @@ from math import comb
 
 from minrl.core import keys
 from minrl.core.rollout import Group
-from minrl.trainer.models.thinking import has_thinking_tag, text_after_thinking
+from minrl.trainer.models.thinking import has_thinking_tag, text_after_thinking, with_usual_tags
 
 
 def compute_accuracy_metrics(groups: Sequence[Group], k: int) -> dict[str, float]:
@@ -36,7 +36,7 @@ def compute_score_metrics(groups: Sequence[Group]) -> dict[str, float]:
 
 def unclosed_thinking_share(groups: Sequence[Group]) -> float | None:
     """The share of all responses that never close their thinking; None if no response thinks."""
-    texts = [group.problem.thinking_tag + rollout.response for group in groups for rollout in group.rollouts]
+    texts = [with_usual_tags(group.problem, rollout.response) for group in groups for rollout in group.rollouts]
     if not any(map(has_thinking_tag, texts)):
         return None
     return sum(text_after_thinking(text) is None for text in texts) / len(texts)

@@ -16,7 +16,7 @@ from minrl.core.values import join_truncated
 from minrl.trainer.custom_code.concurrent_calls import is_async
 from minrl.trainer.custom_code.static_analysis import list_read_environment_variables
 from minrl.trainer.custom_code.task_protocols import Task
-from minrl.trainer.models.thinking import text_after_thinking
+from minrl.trainer.models.thinking import text_after_thinking, with_usual_tags
 from minrl.trainer.rewards.correctness import (
     MAX_LISTED_VALUES,
     RewardGrade,
@@ -33,6 +33,7 @@ from minrl.trainer.rewards.reward_arguments import (
 )
 from minrl.trainer.rewards.reward_functions import (
     TrainerState,
+    add_parsed_messages,
     add_sequence_texts,
     build_shared_trl_kwargs,
     call_reward_function,
@@ -75,7 +76,7 @@ def build_reward_report(
 ) -> RewardReport:
     functions = load_reward_functions(config)
     example = responses.rollouts[0]
-    [row] = build_reward_rows(task, [example.problem])
+    [row] = add_parsed_messages(build_reward_rows(task, [example.problem]), [example], tokenizer)
     if config.prompt_in_solution_str:
         [row] = add_sequence_texts([row], [example], tokenizer)
     grades = responses.grades
@@ -219,7 +220,8 @@ class _InputProbe:
         stride = math.ceil(len(responses.rollouts) / MAX_REGRADED)
         self._rollouts = responses.rollouts[::stride]
         self._grades = responses.grades[::stride]
-        self._rows = build_reward_rows(task, [rollout.problem for rollout in self._rollouts])
+        rows = build_reward_rows(task, [rollout.problem for rollout in self._rollouts])
+        self._rows = add_parsed_messages(rows, self._rollouts, tokenizer)
 
     def check_form(self, function: RewardFunction) -> Iterator[str]:
         """Warns if the function seems to expect another form of its arguments."""
@@ -248,7 +250,7 @@ class _InputProbe:
             # Without the tag, unfinished thinking would look like an answer. That is no sign of a mistake.
             untagged = [
                 replace(rollout, problem=replace(rollout.problem, thinking_tag=""))
-                if text_after_thinking(tag + rollout.response) is not None
+                if text_after_thinking(with_usual_tags(rollout.problem, rollout.response)) is not None
                 else rollout
                 for rollout in rollouts
             ]

@@ -12,7 +12,6 @@ Of a multi-turn episode, `response` has the last turn. The arguments of TRL and 
 """
 
 import inspect
-import re
 from collections.abc import Callable, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass
@@ -34,8 +33,9 @@ MESSAGES_PER_TURN = 2  # verl's `num_turns` counts the model's messages and thos
 EPISODES = "episodes"
 ENVIRONMENTS = "environments"
 UNSUPPORTED_ARGS = ("reward_router_address", "reward_model_tokenizer")  # verl may pass these
-_CALL_MARKUP = re.compile(  # in tags, as Llama 3 writes it, or in plain text
-    r'<tool_call>.*?(?:</tool_call>|\Z)|\A\s*(?:<\|python_tag\|>)?\{\s*"(?:name|type)".*|\[\w+\(.*\)\]\s*\Z', re.DOTALL
+SLIME_ADVICE = (
+    "slime's form, which minrl does not call: replace `args` and `sample` by the parameters `response` and "
+    "`ground_truth`, for `sample.response` and `sample.label` (docs/reference/rewards.md)"
 )
 OPENRLHF_ADVICE = (
     "OpenRLHF's form, whose `queries` begin with the prompt. minrl passes responses alone: rename `queries` to "
@@ -53,6 +53,7 @@ class RewardRow:
     - `source`: the name of the dataset
     - `extra_info`: verl's column of this name, also if a CSV file has it as text
     - `sequence_text`: the prompt with one response. If it is set, it is `solution_str`.
+    - `message`: one response outside an episode, as the tokenizer's response template has parsed it
     """
 
     columns: Mapping[str, Any]
@@ -62,6 +63,7 @@ class RewardRow:
     source: str
     extra_info: Any = None
     sequence_text: str | None = None
+    message: Mapping[str, Any] | None = None
 
 
 @runtime_checkable
@@ -144,6 +146,8 @@ class RewardFunction:
                 return convention
         if ENVIRONMENTS in self.keyword_parameters:
             return CallingConvention.trl
+        if list(self.keyword_parameters)[:2] in (["args", "sample"], ["args", "samples"]):
+            raise ConfigError(f"{self.given} has {SLIME_ADVICE}")
         if self.takes_var_kwargs:  # it reads the response from there, as for the trainer that the data was made for
             return CallingConvention.verl if "reward_model" in row.columns else CallingConvention.trl
         raise ConfigError(
@@ -260,7 +264,7 @@ def _build_argument(name: str, convention: CallingConvention, rollout: Rollout, 
     if name == "solution_str" or (name == "completions" and isinstance(row.prompt, str)):
         return rollout.transcript if is_multi_turn(rollout) else rollout.response
     if name == "completions":
-        return _episode_to_messages(rollout.as_episode())
+        return _episode_to_messages(rollout.as_episode()) if row.message is None else [deepcopy(dict(row.message))]
     if name in (EPISODE_PARAMETER, EPISODES) and name not in row.columns:
         return rollout.as_episode()
     if name == "completion_ids":
@@ -300,16 +304,14 @@ def _complete_extra_info(info: Any, convention: CallingConvention, rollout: Roll
 
 
 def _build_message(turn: PlayedTurn) -> dict[str, Any]:
-    """As in TRL, calls move from `content` to `tool_calls`, unless they cannot be read."""
+    """As in TRL, a response template moves the thinking and the calls out of `content`, unless they cannot be read."""
+    message = {"role": "assistant", "content": turn.text} if turn.message is None else deepcopy(dict(turn.message))
+    if not turn.calls:
+        return message
     functions = [{"name": call.name, "arguments": deepcopy(call.arguments)} for call in turn.calls if call.name]
     if not functions:
         return {"role": "assistant", "content": turn.text}
-    thinking, tag, text = turn.text.rpartition("</think>")
-    return {
-        "role": "assistant",
-        "content": (thinking + tag + _CALL_MARKUP.sub("", text)).strip(),
-        "tool_calls": [{"type": "function", "function": function} for function in functions],
-    }
+    return message | {"tool_calls": [{"type": "function", "function": function} for function in functions]}
 
 
 def _episode_to_messages(episode: Episode) -> list[dict[str, Any]]:

@@ -24,8 +24,10 @@ from minrl.trainer.custom_code.environment_class import get_environment_rewards
 from minrl.trainer.custom_code.loading import import_custom_object, make_custom_code_error, split_function_names
 from minrl.trainer.custom_code.return_values import is_finite_number, to_float_or_nan, truncate_for_message
 from minrl.trainer.custom_code.task_protocols import Task
+from minrl.trainer.models.response_templates import parse_message
 from minrl.trainer.rewards.correctness import RewardGrade, decide_verdict
 from minrl.trainer.rewards.reward_arguments import (
+    CallingConvention,
     RewardFunction,
     RewardRow,
     build_reward_rows,
@@ -141,6 +143,8 @@ def grade_with_reward_functions(
     if config.prompt_in_solution_str:
         assert tokenizer is not None, "task.prompt_in_solution_str needs the tokenizer"
         rows = add_sequence_texts(rows, rollouts, tokenizer)
+    if tokenizer is not None and any(each.detect_convention(rows[0]) is CallingConvention.trl for each in functions):
+        rows = add_parsed_messages(rows, rollouts, tokenizer)
     all_results = [call_reward_function(function, rollouts, rows, config, state) for function in functions]
     results_by_name = {function.name: results for function, results in zip(functions, all_results, strict=True)}
     deciding_results = all_results.pop() if ":" in (config.correct_by or "") else None
@@ -181,6 +185,18 @@ def grade_with_reward_functions(
         values = {name: results[index][0] for name, results in results_by_name.items()}
         grades.append(RewardGrade(graded, values, correct_by, value if scores else None))
     return grades
+
+
+def add_parsed_messages(
+    rows: Sequence[RewardRow], rollouts: Sequence[Rollout], tokenizer: PreTrainedTokenizerBase
+) -> list[RewardRow]:
+    """The turns of an episode have their messages already, and prompts that are texts get none."""
+    return [
+        row
+        if rollout.episode is not None or isinstance(row.prompt, str)
+        else replace(row, message=parse_message(tokenizer, rollout.response_ids, rollout.prompt_ids))
+        for row, rollout in zip(rows, rollouts, strict=True)
+    ]
 
 
 def add_sequence_texts(

@@ -21,7 +21,7 @@ class TokenRequest:
     """One response to sample: at most `limit` tokens after `prompt`, with random numbers from `seed` alone.
 
     Attributes:
-        sampling: Only its temperature and top-p count.
+        sampling: Only its temperature, top-k and top-p count.
         stop_tokens: Each ends the response, and is its last token.
         stop_check: Can also end it, after any token.
         needs_logprobs: If not, a backend for which they cost time leaves them out.

@@ -42,8 +42,9 @@ def build_sampler(
 ) -> Sampler:
     """The sampler for `rollout.backend` on `device`. It uses `policy` itself, or a copy loaded from `base`.
 
-    vLLM always has its own copy. The others load one if there is no `policy`, because an engine may have sharded its
-    weights. `prompt_tokens` is the approximate length of the longest prompts.
+    vLLM always has its own copy, which has no weights until the sampler follows an engine. The others load a copy if
+    there is no `policy`, because an engine may have sharded its weights.
+    `prompt_tokens` is the approximate length of the longest prompts.
     later_limit: the most tokens of a response in the evaluations that will take over the sampler's vLLM.
     """
     tokenizer, rollout = load_tokenizer(base, config.model.template_arguments), config.rollout
@@ -112,7 +113,7 @@ def build_saved_model_sampler(
             sampler.backend.load_weights(load_adapted_weights(Path(policy), base, dtype))
         elif rank:
             sampler.backend.load_weights(load_unmerged_weights(policy, dtype))
-        elif is_vllm:  # its engine may have served another policy
+        elif is_vllm:
             sampler.backend.load_weights(iter_policy_weights(load_policy(policy, dtype)))
     except BaseException:
         sampler.close()

@@ -64,7 +64,7 @@ class _TokenChooser:
         chunks = zip(
             *(each.split(rows) for each in (logits, next(self._uniforms), self._sampling_indices)), strict=True
         )
-        drawn = [draw_with_each_sampling(*chunk, self._samplings) for chunk in chunks]
+        drawn = [draw_with_each_sampling(part, uniform, indices, self._samplings) for part, uniform, indices in chunks]
         tokens, logprobs = (torch.cat(parts) for parts in zip(*drawn, strict=True))
         for row, ([token], [logprob]) in enumerate(zip(tokens.tolist(), logprobs.tolist(), strict=True)):
             if not self._is_finished[row]:

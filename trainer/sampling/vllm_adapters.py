@@ -15,11 +15,11 @@ from vllm.model_executor.layers.linear import LinearBase, UnquantizedLinearMetho
 from vllm.model_executor.models.interfaces import supports_lora
 
 from minrl.trainer.models.adapter_weights import LoraAdapter, linear_with_adapter, stack_adapters
-from minrl.trainer.sampling.vllm_weights import to_hf_weight_names
+from minrl.trainer.sampling.vllm_weights import list_source_names
 
 
 def list_adaptable_weights(model: Any) -> set[str]:
-    """The weights whose adapters vLLM's `model` can apply, by their names in transformers."""
+    """The weights whose adapters vLLM's `model` can apply, as `list_source_names` names them."""
     return {name for layer in _adapted_layers(model) for name in layer.adapter_sources}
 
 
@@ -78,7 +78,7 @@ def add_adapters(model: Any, rank: int) -> None:
         return
     for name, layer in model.named_modules():
         if isinstance(layer, LinearBase) and isinstance(layer.quant_method, UnquantizedLinearMethod):
-            _add_adapter(layer, to_hf_weight_names(f"{name}.weight", model.packed_modules_mapping), rank)
+            _add_adapter(layer, list_source_names(f"{name}.weight", model), rank)
 
 
 def _add_adapter(layer: Any, sources: list[str], rank: int) -> None:

@@ -6,15 +6,14 @@ from pathlib import Path
 import torch
 
 from minrl.config import TrialConfig
-from minrl.config.hub import must_load_from_cache
 from minrl.config.schema import uses_vllm_sleep
 from minrl.trainer.models.adapter_weights import NamedWeights
 from minrl.trainer.models.build import load_hf_config
+from minrl.trainer.models.loading import describe_trained_model
 from minrl.trainer.models.prompt_lengths import LengthLimits
-from minrl.trainer.models.saving import resolve_model_folder
 from minrl.trainer.sampling.backend import Backend, SampledTokens, TokenRequest
 from minrl.trainer.sampling.vllm_engine import VllmEngine
-from minrl.trainer.sampling.vllm_limits import check_vllm_architecture, check_vllm_model_config
+from minrl.trainer.sampling.vllm_limits import check_vllm_architecture
 from minrl.trainer.sampling.vllm_reuse import release_engine, take_kept_engine
 from minrl.trainer.sampling.vllm_settings import (
     EngineRequest,
@@ -26,7 +25,7 @@ from minrl.trainer.sampling.vllm_sizes import SamplingLoad
 
 
 class VllmBackend(Backend):
-    """Holds its own copy of the policy in `dtype`. A new engine starts with the weights of `base`, a kept one without.
+    """Holds its own copy of the policy in `dtype`. It has the architecture of `base`, and no weights yet.
 
     With an `adapter_rank`, it applies LoRA adapters up to that rank without merging them (`vllm_adapters`).
     later_limit: the most tokens of a response in the evaluations that will take over its engine (`vllm_reuse`).
@@ -45,8 +44,7 @@ class VllmBackend(Backend):
         adapter_rank: int = 0,
         later_limit: int = 0,
     ) -> None:
-        hf_config, rollout = load_hf_config(base), config.rollout
-        check_vllm_model_config(hf_config.to_dict())
+        hf_config, rollout = describe_trained_model(load_hf_config(base)), config.rollout
         check_vllm_architecture(hf_config.architectures or ())
         self._sleeps = uses_vllm_sleep(config)
         self._is_kept_awake = self._keeps_cache = self._is_closed = False
@@ -65,7 +63,7 @@ class VllmBackend(Backend):
             load = SamplingLoad.of_trial(config, prompt_tokens, later_limit)
             wanted_length = limits.raised_to(later_limit).max_sequence_length
             settings = choose_engine_settings(request, hf_config, load, measure_gpu_memory(config), wanted_length)
-            engine = VllmEngine(settings, str(resolve_model_folder(base) if must_load_from_cache(base) else base))
+            engine = VllmEngine(settings)
         self._engine = engine
         self._sleep()  # the trainer is built next and needs the memory
 

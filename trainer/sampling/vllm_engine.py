@@ -24,21 +24,20 @@ from minrl.core.files import write_atomically
 from minrl.core.locks import hold_file_lock
 from minrl.core.values import join_truncated
 from minrl.trainer.models.adapter_weights import LoraAdapter, NamedWeights, pair_with_adapters
-from minrl.trainer.models.family import get_family
 from minrl.trainer.sampling.backend import SampledTokens, TokenRequest
 from minrl.trainer.sampling.vllm_isolation import VllmIsolation, import_vllm_class
 from minrl.trainer.sampling.vllm_settings import EngineSettings
 from minrl.trainer.sampling.vllm_stopping import generate_until_stop
-from minrl.trainer.sampling.vllm_weights import WeightFingerprint, release_weights
+from minrl.trainer.sampling.vllm_weights import TransferCheck, release_weights, strip_owners
 
 log = logging.getLogger(__name__)
 
 SLEEP_TAGS = ("weights", "kv_cache")  # what sleep mode removes from the GPU, by the names for wake_up
-UNCOMPILED_OPTIONS = ("gpu_memory_utilization", "kv_cache_memory_bytes", "logprobs_mode", "model_loader_extra_config")
+UNCOMPILED_OPTIONS = ("gpu_memory_utilization", "kv_cache_memory_bytes", "logprobs_mode")
 
 
 class VllmEngine:
-    """Starts with the weights of the model `weights`, a folder or a Hub name. `load_weights` replaces them.
+    """Starts without weights, so call `load_weights` first.
 
     Raises `ConfigError` if vLLM cannot run the model. `close` ends the engine, and then the process can start another.
 
@@ -47,11 +46,12 @@ class VllmEngine:
         has_failed: A call has raised an error, so that requests or parts of weights may be left in the engine.
     """
 
-    def __init__(self, settings: EngineSettings, weights: str) -> None:
+    def __init__(self, settings: EngineSettings) -> None:
         self.settings = settings
         self.has_failed = False
         self._isolation = VllmIsolation()
-        self.has_weights = True
+        self.has_weights = False
+        self._check = TransferCheck(settings.request.dtype)
         self._asleep: set[str] = set()
         self._adaptable: set[str] = set()  # names of weights
         started_at = time.perf_counter()
@@ -60,7 +60,7 @@ class VllmEngine:
             from minrl.trainer.sampling.vllm_adapters import list_adaptable_weights
             from minrl.trainer.sampling.vllm_loader import build_loader_options
 
-            options = settings.to_options() | build_loader_options(weights, settings.request.adapter_rank)
+            options = settings.to_options() | build_loader_options(settings.request.adapter_rank)
             folder = _write_architecture(settings.request.architecture)
             with _wait_for_first_compilation(folder, options):
                 self._llm = _start_vllm({"model": str(folder), **options})
@@ -77,7 +77,7 @@ class VllmEngine:
     def generate(self, requests: Sequence[TokenRequest], keeps_cache: bool = False) -> list[SampledTokens]:
         """keeps_cache: the prefixes of the last call stay. They would change the last bits of a resumed trial."""
         if not self.has_weights:
-            raise SyncError("vLLM has discarded its weights, and was not given them again")
+            raise SyncError("vLLM was not given weights since it started, or since it discarded them")
         with self._use_vllm():
             from vllm import SamplingParams
 
@@ -98,21 +98,20 @@ class VllmEngine:
 
         Raises `SyncError` if vLLM has other weights afterwards.
         """
-        fingerprint = WeightFingerprint(self.settings.request.dtype)
+        self.has_weights = False
         adapters: dict[str, LoraAdapter] = {}
         with self._use_vllm():
             from minrl.trainer.sampling.vllm_adapters import find_mismatched_adapters, set_adapters
 
             self._wake("weights")
-            base_weights = fingerprint.record_weights(self._split_off_adapters(weights, adapters))
+            self._llm.apply_model(self._check.mark_weights)
+            base_weights = self._check.record_weights(self._split_off_adapters(weights, adapters))
             self._llm.start_weight_update()
             self._llm.update_weights(
                 {"update_info": {"weights": self._isolation.iter_with_trainer_groups(base_weights)}}
             )
             self._llm.finish_weight_update()
-            differing = []
-            if get_family(self._llm.model_config.hf_config.to_dict()).keeps_weights_in_vllm:
-                differing += self._llm.apply_model(fingerprint.find_mismatched_weights)[0]
+            [differing] = self._llm.apply_model(self._check.find_mismatched_weights)
             if self._adaptable:
                 self._llm.apply_model(partial(set_adapters, adapters=adapters))
                 differing += self._llm.apply_model(partial(find_mismatched_adapters, adapters=adapters))[0]
@@ -161,8 +160,8 @@ class VllmEngine:
         for name, weight, adapter in pair_with_adapters(weights):
             if adapter is None:
                 yield name, weight
-            elif name in self._adaptable:
-                adapters[name] = adapter
+            elif strip_owners(name) in self._adaptable:
+                adapters[strip_owners(name)] = adapter
                 yield name, weight
             elif self.settings.request.dtype is torch.float32:
                 yield name, weight + adapter.weight_change()
@@ -185,7 +184,7 @@ def _list_params(request: TokenRequest, vocab_size: int) -> dict[str, Any]:
     return {
         "temperature": request.sampling.temperature,
         "top_p": request.sampling.top_p,
-        "top_k": 0,
+        "top_k": request.sampling.top_k,
         "max_tokens": request.limit,
         "stop_token_ids": [token for token in sorted(request.stop_tokens) if token < vocab_size],
         "ignore_eos": True,  # the request has all stop tokens

@@ -1,21 +1,11 @@
 """Checks what vLLM would reject only after minutes of loading, or of training a toy model. Does not import vLLM."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any
 
 from minrl.core.errors import ConfigError
-
-
-def check_vllm_model_config(configuration: Mapping[str, Any]) -> None:
-    """Raises `ConfigError` for a model whose weights minrl cannot hand to vLLM. Takes its config.json."""
-    remedy = "set rollout=transformers"
-    if isinstance(configuration.get("text_config"), dict):
-        raise ConfigError(f"rollout=vllm does not support models that also read images, such as this one: {remedy}")
-    if configuration.get("quantization_config"):
-        raise ConfigError(f"rollout=vllm does not support quantized models: use the unquantized one, or {remedy}")
 
 
 def check_vllm_architecture(names: Sequence[str]) -> None:

@@ -16,7 +16,7 @@ from transformers import PreTrainedConfig
 from minrl.config import TrialConfig
 from minrl.core.errors import ConfigError
 from minrl.trainer.models.config_files import has_recurrent_layers
-from minrl.trainer.models.loading import build_meta_model
+from minrl.trainer.models.loading import build_meta_model, count_cached_values
 from minrl.trainer.models.prompt_lengths import get_context_length
 from minrl.trainer.sampling.vllm_sizes import (
     RECURRENT_SHARE,
@@ -85,6 +85,7 @@ class EngineSettings:
             "generation_config": "vllm",
             "trust_remote_code": False,
             "skip_tokenizer_init": True,
+            "language_model_only": True,
             "enable_sleep_mode": request.sleeps,
             "use_tqdm_on_load": False,
             "weight_transfer_config": {"backend": "inproc"},
@@ -152,7 +153,7 @@ def choose_engine_settings(
 def _choose_lengths(hf_config: PreTrainedConfig, needed: int, wanted: int, cached_tokens: float) -> range:
     """vLLM does not start unless its cache holds a sequence of the longest length, with some blocks to spare."""
     shortest, longest = 1, get_context_length(hf_config) or math.inf
-    rope = getattr(hf_config, "rope_parameters", None) or {}
+    rope = getattr(hf_config.get_text_config(decoder=True), "rope_parameters", None) or {}
     if rope.get("rope_type") == "longrope":  # vLLM chooses between its two sets of factors by the engine's limit
         threshold = rope["original_max_position_embeddings"]
         shortest, longest = (threshold + 1, longest) if needed > threshold else (1, threshold)
@@ -162,8 +163,9 @@ def _choose_lengths(hf_config: PreTrainedConfig, needed: int, wanted: int, cache
 
 
 def _measure_model(hf_config: PreTrainedConfig, dtype: torch.dtype) -> ModelBytes:
-    parameters = sum(parameter.numel() for parameter in build_meta_model(hf_config).parameters())
-    head_size = getattr(hf_config, "head_dim", None) or hf_config.hidden_size // hf_config.num_attention_heads
-    kv_heads = getattr(hf_config, "num_key_value_heads", None) or hf_config.num_attention_heads
-    cached_values = 2 * hf_config.num_hidden_layers * kv_heads * head_size
-    return ModelBytes.from_sizes(parameters, hf_config.hidden_size, hf_config.vocab_size, cached_values, dtype.itemsize)
+    model = build_meta_model(hf_config)
+    parameters = sum(parameter.numel() for parameter in model.parameters() if parameter.requires_grad)
+    text = hf_config.get_text_config(decoder=True)
+    return ModelBytes.from_sizes(
+        parameters, text.hidden_size, text.vocab_size, count_cached_values(model), dtype.itemsize
+    )

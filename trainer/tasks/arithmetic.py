@@ -20,7 +20,7 @@ from typing import ClassVar
 
 from minrl.core.rollout import Problem, Verdict
 from minrl.core.seeds import derive_seed
-from minrl.trainer.models.thinking import text_after_thinking
+from minrl.trainer.models.thinking import text_after_thinking, with_usual_tags
 
 HELD_OUT_ONE_IN = 8
 MAX_PROBLEMS = 1_000_000
@@ -153,7 +153,7 @@ class ArithmeticTask:
 
         Without a number there, the response is unparsable.
         """
-        answer = self.answer(problem.thinking_tag + response)
+        answer = self.answer(with_usual_tags(problem, response))
         if answer is None:
             return Verdict.unparsable
         return Verdict.correct if answer == problem.answer else Verdict.wrong

@@ -52,6 +52,7 @@ from minrl.trainer.data.reference_checks import check_reference_answers
 from minrl.trainer.data.reward_rows import build_parsed_reward_row, build_unchanged_reward_row
 from minrl.trainer.data.source import DataSource
 from minrl.trainer.models.templated_prompts import TEMPLATE_MARK, describe_templated_prompts, is_templated_prompt
+from minrl.trainer.models.thinking import with_usual_tags
 from minrl.trainer.rewards.answers import CheckerKind, Expects, ExtractionRule, Reference
 from minrl.trainer.rewards.answers.canonical import canonicalize_answer
 from minrl.trainer.rewards.answers.extraction import extract_answer, format_as_response
@@ -300,7 +301,7 @@ class MathTask:
 
     def verify_all(self, pairs: Sequence[tuple[Problem, str]]) -> list[Verdict]:
         r"""The verdicts. A response without a closed ``\boxed{}``, or with too much text in it, is unparsable."""
-        answers = [self._find(problem.thinking_tag + response) for problem, response in pairs]
+        answers = [self._find(with_usual_tags(problem, response)) for problem, response in pairs]
         answers = [
             reduce_to_letter(answer, problem.prompt) if answer and problem.id in self._lettered else answer
             for (problem, _), answer in zip(pairs, answers, strict=True)

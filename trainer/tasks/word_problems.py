@@ -17,7 +17,7 @@ from typing import ClassVar
 
 from minrl.core.rollout import Problem, Verdict
 from minrl.core.seeds import derive_seed
-from minrl.trainer.models.thinking import text_after_thinking
+from minrl.trainer.models.thinking import text_after_thinking, with_usual_tags
 from minrl.trainer.rewards.answers.canonical import canonicalize_answer
 from minrl.trainer.rewards.answers.last_number import extract_last_number
 from minrl.trainer.tasks.arithmetic import HELD_OUT_ONE_IN, check_share, is_held_out
@@ -117,7 +117,7 @@ class WordProblemsTask:
 
     def verify(self, problem: Problem, response: str) -> Verdict:
         """Compares the last number of the response with the answer."""
-        answer = self.answer(problem.thinking_tag + response)
+        answer = self.answer(with_usual_tags(problem, response))
         if answer is None:
             return Verdict.unparsable
         return Verdict.correct if answer == problem.answer else Verdict.wrong

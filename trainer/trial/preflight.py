@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from statistics import fmean
 
-from minrl.config import ModelConfig, TrialConfig, is_pretrained
+from minrl.config import TrialConfig, is_pretrained
 from minrl.config.check_cache import fingerprint_model_files, run_cached_check
 from minrl.config.choices import GeneratorBackend, Reward
 from minrl.config.compose import flatten_config
@@ -47,23 +47,30 @@ from minrl.trainer.data.heldout_sample import select_validation_problems
 from minrl.trainer.models.config_files import (
     read_architectures,
     read_context_length,
-    read_model_json,
     require_eos_token,
     require_lm_head,
 )
 from minrl.trainer.models.prompt_lengths import LengthLimits, compute_length_limits
-from minrl.trainer.models.prompts import check_chat_template, check_template_kwargs, render_prompt_from_files
+from minrl.trainer.models.prompts import (
+    check_chat_template,
+    check_template_kwargs,
+    one_problem_per_chat_layout,
+    render_prompt_from_files,
+)
 from minrl.trainer.rewards.reward_functions import check_reward_functions
-from minrl.trainer.sampling.vllm_limits import check_vllm_architecture, check_vllm_model_config
+from minrl.trainer.sampling.vllm_limits import check_vllm_architecture
 from minrl.trainer.trial.forecast.shapes import SHIPPED_CONFIGS_DIR, find_model_config_file
 from minrl.trainer.trial.machine_needs import check_trial_machine
 
 log = logging.getLogger(__name__)
 
+NUM_EXAMPLES = 32
+
 
 def check_model_can_generate(config: TrialConfig) -> None:
     """Raises `ConfigError` for a model that cannot generate text, never ends it, or has no positions for a prompt."""
-    folder = _find_model_files(config.model)
+    path = config.model.path
+    folder = find_local_model_folder(path) or (None if path is None else find_cached_model_folder(path))
     if folder is not None:
         require_lm_head(folder)
         require_eos_token(folder)
@@ -115,7 +122,6 @@ def check_vllm_supports_model(config: TrialConfig) -> None:
     if config.rollout.backend is not GeneratorBackend.vllm:
         return
     if (folder := _find_config_folder(config.model.path)) is not None:
-        check_vllm_model_config(read_model_json(folder, "config.json"))
         check_vllm_architecture(read_architectures(folder))
 
 
@@ -144,7 +150,7 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
             f"task {config.task.name} needs a language model, and the toy model only adds numbers: add "
             "scale=one_gpu (on a CPU scale=smollm2_135m), or model.path=MODEL"
         )
-    folder = _find_model_files(config.model)
+    folder = find_model_files(config.model, may_download=False)
     if folder is not None:
         check_chat_template(folder, task.heldout(), config.model.template_arguments)
     elif not is_pretrained(config.model):
@@ -206,12 +212,14 @@ class DataSummary:
     """What a plan needs of a trial's data. `longest_prompt` is in tokens, and None without the model's tokenizer.
 
     mean_share: the mean length of the training prompts, as a share of the longest one's, in characters.
+    examples: the first training and held-out problems, and one of each layout of messages.
     """
 
     first_problem: Problem
     longest_prompt: int | None
     notes: Sequence[str]
     mean_share: float
+    examples: Sequence[Problem]
 
 
 _summaries: dict[str, DataSummary] = {}  # of the last check of each kind of trial; large sets take a while to read
@@ -235,7 +243,9 @@ def summarize_data(config: TrialConfig) -> DataSummary:
     longest = None if data.prompts is None else data.prompts.longest
     lengths = [len(problem.prompt) for problem in data.training]
     share = fmean(lengths) / max(1, *lengths, *(len(problem.prompt) for problem in data.evaluated))
-    summary = _summaries[data_cache_key(config)] = DataSummary(data.training[0], longest, data.notes, share)
+    layouts = one_problem_per_chat_layout([*data.training, *data.evaluated])
+    examples = [*data.training[:NUM_EXAMPLES], *data.evaluated[:NUM_EXAMPLES], *layouts]
+    summary = _summaries[data_cache_key(config)] = DataSummary(data.training[0], longest, data.notes, share, examples)
     return summary
 
 
@@ -261,6 +271,15 @@ def find_first_problem(config: TrialConfig) -> Problem | None:
     """The first training problem; None if the data are not here."""
     summary = _data_summary_or_none(config)
     return None if summary is None else summary.first_problem
+
+
+def render_example_prompts(config: TrialConfig) -> list[str] | None:
+    """Some prompts as the model sees them; None if the model or the data are not here."""
+    summary, folder = _data_summary_or_none(config), find_model_files(config.model)
+    if summary is None or folder is None:
+        return None
+    prompts = [render_prompt_from_files(folder, each, config.model.template_arguments) for each in summary.examples]
+    return [prompt for prompt in prompts if prompt is not None] or None
 
 
 def format_example(config: TrialConfig, problem: Problem) -> tuple[str, str]:
@@ -296,11 +315,6 @@ def _prompt_length_limits(config: TrialConfig, folder: Path | None) -> LengthLim
     if folder is None:
         return compute_length_limits(config.rollout, config.model.max_positions, TOY_MODEL_LABEL)
     return compute_length_limits(config.rollout, read_context_length(folder), str(config.model.path))
-
-
-def _find_model_files(model: ModelConfig) -> Path | None:
-    """The folder of a given model; None if it is not downloaded yet, because then it is checked when it is loaded."""
-    return find_local_model_folder(model.path) or (None if model.path is None else find_cached_model_folder(model.path))
 
 
 PreflightChecks = tuple[Callable[[TrialConfig], None], ...]

@@ -37,6 +37,8 @@ def _open_by_suffix(path: Path, expected: Sequence[str], has_header: bool) -> La
     suffix = find_format_suffix(path)
     if suffix in SEPARATORS_BY_SUFFIX:
         text = read_text(path, is_lines=True)
+        if suffix == ".txt" and text.lstrip().startswith('{"'):  # as NeMo Skills publishes its benchmarks
+            return json_rows.read_jsonl_table(path)
         return delimited.read_delimited(text, SEPARATORS_BY_SUFFIX[suffix], expected, has_header)
     if suffix in JSON_LINES_SUFFIXES:
         return json_rows.read_jsonl_table(path)

@@ -29,7 +29,7 @@ from minrl.extras.rehearsal.report import write_rehearsal_report
 from minrl.extras.rehearsal.results import Failure, Rehearsal, RehearsedTrial
 from minrl.extras.rehearsal.totals import extrapolate_sweep_totals
 from minrl.extras.rehearsal.tracking import delete_mlflow_run, describe_missing_mlflow_data
-from minrl.records.directory import REHEARSALS_DIR, TrialIdentity
+from minrl.records.directory import REHEARSALS_DIR, TrialIdentity, get_rehearsal_report
 from minrl.records.tracking.store import MlflowTarget, prepare_mlflow_store
 from minrl.sweeps.planning.estimate.host_memory import RAY_OOM_THRESHOLD, SWEEP_OVERHEAD_BYTES
 from minrl.sweeps.planning.estimate.needs import print_setting_warnings
@@ -76,7 +76,7 @@ def rehearse_sweep(submission: Submission, console: Console) -> Rehearsal:
         )
     with warn_on_error("the search for warnings"):
         print_setting_warnings(trials, console)
-    log = submission.runs_dir / "reports" / f"{spec.name}-rehearsal.log"
+    log = get_rehearsal_report(submission.runs_dir, spec.name).with_suffix(".log")
     with _scratch_folder(submission) as folder:
         shortener = TrialShortener(folder)
         jobs = [_build_rehearsal_job(submission, group, shortener, folder) for group in groups]

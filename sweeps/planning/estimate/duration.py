@@ -5,9 +5,9 @@ Without a finished trial of the same scale, there is no estimate.
 
 import math
 import statistics
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from minrl.config import TrialConfig
@@ -24,6 +24,7 @@ from minrl.sweeps.planning.trials import PlannedTrial
 from minrl.sweeps.trainers.registry import estimate_config_needs
 from minrl.trainer.trial.forecast.compute_time import estimate_trial_flops
 from minrl.trainer.trial.forecast.placement import max_ranks_per_node
+from minrl.trainer.trial.forecast.scenarios import with_expected_length
 from minrl.trainer.trial.forecast.shapes import list_unknown_sizes, read_decoder_shape
 from minrl.trainer.trial.preflight import count_task_heldout_problems
 
@@ -129,23 +130,28 @@ class MeasuredSpeed:
     def list_job_seconds(self, to_train: Sequence[PlannedTrial], trained: Sequence[PlannedTrial] = ()) -> list[float]:
         """The time of each of these trials with its `evaluations`. The `trained` ones need only those."""
         training = [*(self.estimate_seconds(trial.config) for trial in to_train), *(self.rest for _ in trained)]
-        flops = (sum(work.estimate_flops() for work in part) for part in list_evaluation_work([*to_train, *trained]))
+        trials = [replace(trial, config=with_expected_length(trial.config, None)) for trial in (*to_train, *trained)]
+        flops = (sum(work.estimate_flops() for work in part) for part in list_evaluation_work(trials))
         return [seconds + self.evaluating * added for seconds, added in zip(training, flops, strict=True)]
 
 
 def find_measured_speed(scale: str, runs_dir: Path) -> MeasuredSpeed | None:
     """The speed of finished trials from the newest sweep of this scale that ran on equally many cores."""
-    plans = {name: _read_plan_or_empty(runs_dir / name) for name in list_sweep_names(runs_dir)}
-    for name, plan in sorted(plans.items(), key=lambda name_and_plan: -name_and_plan[1].get("submitted_at", 0.0)):
-        if plan.get("scale") != scale:
-            continue
-        rows = read_trial_rows(runs_dir / name, plan["trials"], glance=True)
-        done = [row for row in rows if row.state is TrialState.done]
-        speeds = [speed for row in done[:MAX_TRIALS_READ] if (speed := _measure_trial_speed(row)) is not None]
+    for name, rows in iter_finished_trials(runs_dir, scale):
+        speeds = [speed for row in rows if (speed := _measure_trial_speed(row)) is not None]
         if speeds:
             training, evaluating, rest = map(statistics.median, zip(*speeds, strict=True))
             return MeasuredSpeed(training, evaluating, rest, name)
     return None
+
+
+def iter_finished_trials(runs_dir: Path, scale: str | None = None) -> Iterator[tuple[str, list[TrialRow]]]:
+    """The name of each sweep, the newest first, with its first finished trials."""
+    plans = {name: _read_plan_or_empty(runs_dir / name) for name in list_sweep_names(runs_dir)}
+    for name, plan in sorted(plans.items(), key=lambda name_and_plan: -name_and_plan[1].get("submitted_at", 0.0)):
+        if scale in (None, plan.get("scale")):
+            rows = read_trial_rows(runs_dir / name, plan["trials"], glance=True)
+            yield name, [row for row in rows if row.state is TrialState.done][:MAX_TRIALS_READ]
 
 
 def _read_plan_or_empty(sweep_dir: Path) -> Plan:
@@ -189,8 +195,11 @@ def _sum_timings(record: TrialRecord, names: Sequence[str]) -> float:
 
 
 def _estimate_train_eval_flops(config: TrialConfig) -> tuple[float, float]:
-    """`estimate_trial_flops`, with the number of held-out problems, because a final evaluation may use all of them."""
-    task = repr(config.task)
+    """`estimate_trial_flops`, with the number of held-out problems, because a final evaluation may use all of them.
+
+    It ignores the expected length of responses, because a measured speed includes their real length.
+    """
+    config, task = with_expected_length(config, None), repr(config.task)
     if task not in _heldout_counts:
         _heldout_counts[task] = count_task_heldout_problems(config)
     return estimate_trial_flops(config, read_decoder_shape(config.model), heldout=_heldout_counts[task])

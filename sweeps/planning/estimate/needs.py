@@ -15,12 +15,14 @@ from minrl.config.reward_choice import describe_trained_reward
 from minrl.core.durations import format_duration
 from minrl.core.machine_check import format_bytes
 from minrl.core.nonfatal import warn_on_error
+from minrl.core.values import join_truncated
 from minrl.sweeps.planning.estimate.duration import compute_local_concurrency, compute_makespan, find_measured_speed
 from minrl.sweeps.planning.trials import PlannedTrial, estimate_needs
 from minrl.trainer.evaluation.planned import find_later_limit
 from minrl.trainer.trial.display.tables import build_estimate_table
 from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate_gpu_memory_share, estimate_trial_resources
 from minrl.trainer.trial.forecast.memory_fit import AvailableGpus, ModelSizes, describe_starved_vllm
+from minrl.trainer.trial.forecast.scenarios import describe_guessed_length
 from minrl.trainer.trial.forecast.shapes import describe_unknown_size, list_unknown_sizes, read_decoder_shape
 from minrl.trainer.trial.machine_needs import drop_unused_accelerator, estimate_published_bytes, peak_disk_bytes
 from minrl.trainer.trial.preflight import (
@@ -31,6 +33,8 @@ from minrl.trainer.trial.preflight import (
 
 if TYPE_CHECKING:
     from rich.console import Console
+
+MAX_NAMED_VARIANTS = 6
 
 
 def print_memory_needs(
@@ -55,6 +59,10 @@ def print_memory_needs(
     for path in unknown:
         print_warning(f"{describe_unknown_size(path)}: there is no estimate of memory, time or disk space", console)
     for warning in dict.fromkeys(warning for need in needs for warning in need.warnings):
+        names = [name for need, variants in needs.items() if warning in need.warnings for name in variants]
+        is_general = len(names) == sum(map(len, needs.values()))
+        print_warning(warning if is_general else f"{join_truncated(names, MAX_NAMED_VARIANTS)}: {warning}", console)
+    for warning in dict.fromkeys(filter(None, (describe_guessed_length(trial.config) for trial in trials))):
         print_warning(warning, console)
     for text in missing:
         print_warning(f"not on this machine: {text}", console)

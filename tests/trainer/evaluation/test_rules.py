@@ -20,11 +20,12 @@ from minrl.trainer.evaluation.request import EvaluationRequest
 from minrl.trainer.evaluation.results import build_evaluation_summary
 from minrl.trainer.evaluation.run import plan_evaluation, run_evaluation
 from minrl.trainer.models.build import build_character_tokenizer
+from minrl.trainer.sampling import RolloutSource
 
 CALL = "[add(3)]"
 
 
-class Caller:
+class Caller(RolloutSource):
     def sample(self, problems, n, seed, sampling=None):
         tokenizer = build_character_tokenizer()
         tokens = (*tokenizer(CALL, add_special_tokens=False)["input_ids"], tokenizer.eos_token_id)

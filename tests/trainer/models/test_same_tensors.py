@@ -145,11 +145,7 @@ def test_the_dry_run_names_untrained_tensors_and_counts_the_parameters(base, nam
     shape, (policy, _) = read_decoder_shape(config.model), load_training_models(base, torch.float32, config, CPU)
     assert shape.adapter_parameters(4) == policy.num_parameters(only_trainable=True)
     assert shape.parameters + shape.adapter_parameters(4) == policy.num_parameters()
-    if family.vllm is not False:
-        check_vllm_supports_model(configure(base, "rollout=vllm"))
-    else:
-        with pytest.raises(ConfigError, match="rollout=transformers"):
-            check_vllm_supports_model(configure(base, "rollout=vllm"))
+    check_vllm_supports_model(configure(base, "rollout=vllm"))
 
 
 @pytest.mark.parametrize(

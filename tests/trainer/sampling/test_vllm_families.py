@@ -1,4 +1,4 @@
-"""vLLM samples from the trained weights of each family that the dry run accepts for it."""
+"""vLLM samples from the trained weights of each family in the manual."""
 
 from contextlib import closing
 
@@ -7,6 +7,7 @@ import torch
 from safetensors.torch import load_file
 
 from minrl.config.compose import compose
+from minrl.core.errors import SyncError
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.generation_defaults import save_generation_defaults
 from minrl.trainer.models.lora import load_training_models
@@ -14,31 +15,48 @@ from minrl.trainer.models.saving import copy_base_model_files
 from minrl.trainer.sampling import vllm_engine
 from minrl.trainer.sampling.build import build_sampler
 from minrl.trainer.sampling.vllm_isolation import VllmIsolation
-from tests.model_families import FAMILIES, load_declared_class, update_once, write_family
+from tests.model_families import FAMILIES, GEMMA4_TOKENS, load_declared_class, update_once, write_family
 from tests.trainer.sampling.test_adapters import CPU, distance, sample
+from tests.vllm_on_cpu import CPU_OPTIONS
 
 pytestmark = pytest.mark.vllm
-SAMPLED = [
-    pytest.param(name, marks=() if family.has_experts else pytest.mark.release)
-    for name, family in FAMILIES.items()
-    if family.vllm
-]
+SAMPLED = [pytest.param(name, marks=() if name == "qwen3_5_moe" else pytest.mark.release) for name in FAMILIES]
 
 
+def sample_text(generator):
+    """Gemma 4 reads a placeholder for an image or a sound as padding in transformers, and as itself in vLLM."""
+    rollouts = [each for each in sample(generator) if not set(each.response_ids) & set(GEMMA4_TOKENS.values())]
+    assert len(rollouts) >= 3
+    return rollouts
+
+
+@pytest.mark.parametrize("dtype", ["float32", pytest.param("bfloat16", marks=pytest.mark.release)])
 @pytest.mark.parametrize("name", SAMPLED)
-def test_vllm_has_the_log_probabilities_of_the_trained_policy(name, tmp_path):
+def test_vllm_has_the_log_probabilities_of_the_trained_policy(name, dtype, tmp_path, monkeypatch):
+    """In bfloat16, vLLM keeps the adapters of LoRA apart from the weights."""
+    monkeypatch.setitem(CPU_OPTIONS, "kv_cache_memory_bytes", 2**27)
     base = write_family(FAMILIES[name], tmp_path)
-    settings = [f"model.path={base}", "rollout=vllm", "rollout.max_response_length=12"]
-    with closing(build_sampler(compose(settings), base, None, CPU, prompt_tokens=32)) as generator:
-        for rank in (0, 4):
+    settings = [f"model.path={base}", "rollout=vllm", "rollout.max_response_length=12", f"engine.dtype={dtype}"]
+    ranks, rounding = ((0, 4), 1e-5) if dtype == "float32" else ((4,), 1e-2)
+    started = compose([*settings, f"model.lora_rank={ranks[0]}"])
+    with closing(build_sampler(started, base, None, CPU, prompt_tokens=32)) as generator:
+        for rank in ranks:
             config = compose([*settings, f"model.lora_rank={rank}"])
-            engine = TorchEngine(
-                *load_training_models(base, torch.float32, config, CPU), config.engine, config.optim, 12, CPU
-            )
-            update_once(engine, lr=1e-2)
-            assert distance(engine, sample(generator)) > 1e-2
+            models = load_training_models(base, getattr(torch, dtype), config, CPU)
+            engine = TorchEngine(*models, config.engine, config.optim, 12, CPU)
             generator.backend.load_weights(engine.weights())
-            assert distance(engine, sample(generator)) < 1e-5
+            assert distance(engine, sample_text(generator)) < rounding
+            update_once(engine, lr=1e-2)
+            assert distance(engine, sample_text(generator)) > 1e-2
+            generator.backend.load_weights(engine.weights())
+            assert distance(engine, sample_text(generator)) < rounding
+        lost = next(
+            name
+            for name, _ in engine.weights()
+            if name.endswith("norm.weight") and ".layers.0." in name and "vis" not in name
+        )
+        with pytest.raises(SyncError, match="other weights"):
+            generator.backend.load_weights(entry for entry in engine.weights() if entry[0] != lost)
 
 
 def save_trained_policy(name, folder):
@@ -55,7 +73,7 @@ def save_trained_policy(name, folder):
 
 @pytest.mark.parametrize("name", ["qwen3", "qwen3_5", "qwen3_5_moe", "qwen3_vl", "gemma3", "gemma4", "ministral3"])
 def test_vllm_maps_a_saved_adapter_to_the_layers_of_the_checkpoint(name, tmp_path):
-    """vLLM skips tensors with other names. Most of these families cannot sample on a CPU."""
+    """vLLM skips tensors with other names."""
     if "vision_config" in FAMILIES[name].config:
         pytest.importorskip("torchvision")
     policy = save_trained_policy(name, tmp_path)

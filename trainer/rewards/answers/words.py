@@ -55,7 +55,9 @@ def parse_choice(text: str) -> ChoiceAnswer | None:
     if match is None:
         return None
     letter, rest = next((match[group], match[group + 1] or "") for group in (1, 3, 5, 7) if match[group])
-    if rest.strip() and (re.match(r"\s*[\^_+\-*/=(\[{,;]", rest) or _OTHER_CHOICE.search(rest)):
+    if rest.strip() and (
+        re.match(r"\s*(?:[\^_+\-*/=(\[{,;]|\\(?:cdot|times|div|pm)\b)", rest) or _OTHER_CHOICE.search(rest)
+    ):
         return None
     return ChoiceAnswer(letter, match[7] is None, rest)
 

@@ -22,7 +22,7 @@ def draw_with_each_sampling(
     """
 
     def sample_rows(sampling: SamplingOptions, rows: Tensor | slice) -> tuple[Tensor, ...]:
-        shaped = apply_temperature_and_top_p(logits[rows], sampling)
+        shaped = shape_logits(logits[rows], sampling)
         return sample_next_tokens(shaped, uniform[rows], entropies, sampling.is_greedy)
 
     if len(samplings) == 1:
@@ -53,10 +53,12 @@ def draw_seeded_uniforms(seeds: Sequence[int], length: int) -> Tensor:
     return torch.from_numpy(drawn)
 
 
-def apply_temperature_and_top_p(logits: Tensor, sampling: SamplingOptions) -> Tensor:
-    """The logits [R, V] after temperature and top-p."""
+def shape_logits(logits: Tensor, sampling: SamplingOptions) -> Tensor:
+    """The logits [R, V] after temperature, top-k and top-p."""
     if sampling.temperature not in (0, 1):
         logits = logits / sampling.temperature
+    if 0 < sampling.top_k < logits.shape[-1]:
+        logits = logits.masked_fill(logits < logits.topk(sampling.top_k).values[:, -1:], -torch.inf)
     if sampling.top_p < 1 and not sampling.is_greedy:
         probabilities, order = torch.softmax(logits, -1).sort(descending=True)
         before = probabilities.cumsum(-1, dtype=torch.float64) - probabilities  # of all more likely tokens

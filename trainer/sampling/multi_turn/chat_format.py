@@ -9,24 +9,20 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import cached_property
 from os.path import commonprefix
 from typing import TYPE_CHECKING, Any
 
-from minrl.core.errors import ConfigError, MissingError
+from minrl.config.chat_template import RESPONSE_TEMPLATE_KEY
+from minrl.core.errors import ConfigError
 from minrl.core.rollout import PlayedTurn, Problem, ToolCall
 from minrl.trainer.custom_code.tools import ToolSchema
 from minrl.trainer.models.config_files import TURN_END_TOKENS
 from minrl.trainer.models.eos_tokens import find_template_end_token
 from minrl.trainer.models.prompts import has_chat_template, render_chat, template_supports_tools
-from minrl.trainer.sampling.multi_turn.tool_call_parsing import (
-    JSON_IN_TAGS,
-    KNOWN_TEMPLATES,
-    ResponseTemplate,
-    ToolCallParser,
-    make_malformed_call,
-    parse_chat_tool_calls,
-)
+from minrl.trainer.models.response_templates import JSON_IN_TAGS, KNOWN_TEMPLATES, ResponseTemplate, parse_message
+from minrl.trainer.sampling.multi_turn.tool_call_parsing import ToolCallParser, list_calls, make_malformed_call
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -34,7 +30,7 @@ if TYPE_CHECKING:
 TURN_MARK = "MarkOfTheModelsTurn"
 BREAK = "\ue000"  # a private character. Inside the text of a special token, it keeps that text from becoming the token
 # Any of these can stand for another.
-CLOSING_TOKENS = TURN_END_TOKENS | {"<|eom_id|>", "<|end|>", "<|return|>", "<turn|>"}
+CLOSING_TOKENS = TURN_END_TOKENS | {"<|eom_id|>", "<|end|>", "<|return|>", "<|call|>", "<turn|>"}
 EXAMPLE_PROBLEM = Problem("example", "A question", "", "", "")
 EXAMPLE_REPLY = "A reply"
 _INCOMPLETE_TAG = re.compile(r"<[^<>\s]*\Z")
@@ -75,16 +71,20 @@ class ChatFormat:
 
     # --- calls --------------------------------------------------------------------------------------------------------
 
-    def parse_tool_calls(self, problem: Problem, tag: str, text: str, tokens: Sequence[int]) -> tuple[ToolCall, ...]:
-        """The calls in a turn with this text and these tokens. tag: the one that has opened its thinking, if any."""
+    def add_tool_calls(self, turn: PlayedTurn, problem: Problem, text: str, tokens: Sequence[int]) -> PlayedTurn:
+        """Adds the calls in this text or these tokens of the turn. problem: has the turn's `thinking_tag`."""
         if not self._schemas:
-            return ()
+            return turn
         if not self.is_chat(problem):
-            return tuple(self._reader.parse_plain_text(tag + text))
-        calls = self._reader.parse_chat_turn(self._tokenizer, self._response_template, tag + self._decode(tokens))
+            return replace(turn, calls=tuple(self._reader.parse_plain_text(problem.thinking_tag + text)))
+        template = self._response_template
+        message = parse_message(self._tokenizer, problem.thinking_tag + self._decode(tokens), "", template)
+        calls = self._reader.validate_chat_calls(message, template)
         if len(calls) > 1 and not self._supports_parallel_calls:
-            return (make_malformed_call("call one tool at a time"),)
-        return tuple(calls)
+            calls = [make_malformed_call("call one tool at a time")]
+        if message is not None and isinstance(message["content"], str):
+            message["content"] = self._turn_end_pattern.sub("", message["content"]).strip()
+        return replace(turn, calls=tuple(calls), message=turn.message or message)
 
     @cached_property
     def _response_template(self) -> ResponseTemplate:
@@ -92,8 +92,6 @@ class ChatFormat:
 
         A known template fits if it parses a call as the chat template writes it.
         """
-        if not hasattr(self._tokenizer, "get_response_parser"):
-            raise MissingError("tools in a chat need transformers 5.13 or later: upgrade it")
         if declared := self._task_template or getattr(self._tokenizer, "response_template", None):
             return dict(declared)
         if not template_supports_tools(self._tokenizer):
@@ -108,14 +106,11 @@ class ChatFormat:
         shared = _INCOMPLETE_TAG.sub("", shared)  # the prompt's <think> and the call's <tool_call> begin alike
         call_text = text[len(shared) : end.end() if end else None]
         for template in KNOWN_TEMPLATES:
-            try:
-                if parse_chat_tool_calls(self._tokenizer, template, call_text) == [(name, {"text": TURN_MARK})]:
-                    return template
-            except ValueError:
-                continue
+            if list_calls(parse_message(self._tokenizer, call_text, "", template)) == [(name, {"text": TURN_MARK})]:
+                return template
         raise ConfigError(
-            f"the form in which {self._model} calls tools is unknown: give the task an attribute response_template, or "
-            "add one to the model's tokenizer_config.json (docs/reference/turns.md)"
+            f"the form in which {self._model} calls tools is unknown: give its response template with "
+            f"{RESPONSE_TEMPLATE_KEY}=FILE (docs/reference/turns.md)"
         )
 
     @cached_property

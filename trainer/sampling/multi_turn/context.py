@@ -17,13 +17,13 @@ from minrl.core.rollout import (
     PlayedTurn,
     Problem,
     Rollout,
-    ToolCall,
     append_observation,
 )
 from minrl.core.seeds import derive_seed
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.models.eos_tokens import decode_transcript, first_turn_tokens
-from minrl.trainer.models.prompts import encode_prompt, encode_response_prefix, find_open_thinking_tag
+from minrl.trainer.models.prompts import encode_prompt, encode_response_prefix, with_thinking_tags
+from minrl.trainer.models.response_templates import parse_message
 from minrl.trainer.sampling.multi_turn.branches import environment_key, find_parent_episode
 from minrl.trainer.sampling.multi_turn.check import check_prefix_length
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
@@ -70,7 +70,7 @@ class EpisodeContext:
         self._inserted: list[Inserted] = []
         self._turn_tokens: list[tuple[int, ...]] = []
         self._turn_seeds: list[int] = []
-        self._thinking_tag = ""
+        self._tagged = problem  # with the thinking tag of the last turn
 
     def read_observation(self) -> None:
         """Adds the first observation to the prompt. Raises `ConfigError` if that makes the prompt too long."""
@@ -149,7 +149,12 @@ class EpisodeContext:
             episode.transcript = decode_transcript(rules.tokenizer, completion, rules.turn_end_tokens)
         history = self._make_history() if rules.has_environment else None
         return Rollout(
-            problem=replace(episode.problem, thinking_tag=self._thinking_tag, episode_history=history),
+            problem=replace(
+                episode.problem,
+                thinking_tag=self._tagged.thinking_tag,
+                thinking_marks=self._tagged.thinking_marks,
+                episode_history=history,
+            ),
             sample_index=self.sample_index,
             prompt_ids=self._prompt,
             response_ids=tuple(token for turn in self._sampled for token in turn.response_ids),
@@ -174,17 +179,18 @@ class EpisodeContext:
     def _record_turn(self, num_sampled: int, can_call: bool) -> None:
         rules = self._rules
         tokens = self.tokens[self.turn_start :]
-        self._thinking_tag = find_open_thinking_tag(rules.tokenizer, self.tokens[: self.turn_start])
+        prompt = self.tokens[: self.turn_start]
+        [self._tagged] = with_thinking_tags(rules.tokenizer, [self.episode.problem], [prompt])
         text = rules.decode_turn(tokens)
         forced = rules.decode_turn(tokens[: len(tokens) - num_sampled]) if num_sampled < len(tokens) else ""
-        calls: tuple[ToolCall, ...] = ()
+        own_tokens = tokens[
+            : len(first_turn_tokens(rules.tokenizer, tokens)) + 1
+        ]  # not an invented message of the user
+        turn = PlayedTurn(text, forced=forced, message=parse_message(rules.tokenizer, own_tokens, prompt))
         if rules.has_turns and can_call:
-            turn_tokens = first_turn_tokens(rules.tokenizer, tokens)  # not a user's message that the model has invented
             call_text = cut_after_stop_string(text, rules.stops)
-            calls = rules.dialogue.parse_tool_calls(
-                self.episode.problem, self._thinking_tag, call_text, tokens[: len(turn_tokens) + 1]
-            )
-        self.episode.turns = (*self.episode.turns, PlayedTurn(text, calls, forced=forced))
+            turn = rules.dialogue.add_tool_calls(turn, self._tagged, call_text, own_tokens)
+        self.episode.turns = (*self.episode.turns, turn)
         self._turn_tokens.append(tokens)
         self._turn_seeds.append(self.episode.seed)
 

@@ -1,6 +1,6 @@
 """Reads tool calls from what the model wrote, and checks their arguments.
 
-In a chat, transformers parses the text with a response template. Plain text has a form of its own: ``[add(12, 7)]``.
+In a chat, a response template parses the text. Plain text has a form of its own: ``[add(12, 7)]``.
 Any text gives a result here. What cannot be run becomes a malformed call, whose result says why.
 """
 
@@ -11,7 +11,7 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from jsonschema import Draft202012Validator
 from jsonschema.exceptions import best_match
@@ -19,53 +19,25 @@ from jsonschema.exceptions import best_match
 from minrl.core.rollout import CallError, ToolCall
 from minrl.trainer.custom_code.return_values import truncate_for_message
 from minrl.trainer.custom_code.tools import ToolSchema
+from minrl.trainer.models.response_templates import Message, ResponseTemplate
 from minrl.trainer.models.thinking import text_after_thinking
 
-if TYPE_CHECKING:
-    from transformers import PreTrainedTokenizerBase
-
-ResponseTemplate = Mapping[str, Any]
 _PLAIN_CALL = re.compile(r"(?<!\\)\[(\w+)\(")  # not LaTeX's \[f(x)
-
-
-def _make_response_template(**calls: Any) -> ResponseTemplate:
-    thinking = {"open": "<think>", "close": "</think>", "content": "text"}
-    fields = {"thinking": thinking, "tool_calls": {**calls, "repeats": True}, "content": {"content": "text"}}
-    return {"defaults": {"role": "assistant"}, "start_anchor": "assistant", "fields": fields}
-
-
-# Few tokenizers bring a response template. These are for the others.
-# Qwen2.5, Qwen3, Hermes.
-JSON_IN_TAGS = _make_response_template(open="<tool_call>", close="</tool_call>", content="json")
-XML_IN_TAGS = _make_response_template(  # Qwen3-Coder, Qwen3.5, Nemotron
-    open_pattern=r"<tool_call>\s*(?:<function=(?P<name>[^>\n]+)>)?",
-    close_pattern=r"(?:</function>\s*)?</tool_call>",
-    content="xml-inline",
-    content_args={"tag_pattern": r"<parameter=(?P<key>[^>\n]+)>\n?(?P<value>.*?)\n?</parameter>"},
-    transform={"name": "{name}", "arguments": "{content}"},
-)
-JSON_ALONE = _make_response_template(  # Llama 3
-    open_pattern=r'\A\s*(?:<\|python_tag\|>)?(?=\{\s*"(?:name|type)")',
-    close_pattern=r"<\|eo[tm]_id\|>|\Z",
-    content="json",
-)
-KNOWN_TEMPLATES = (JSON_IN_TAGS, XML_IN_TAGS, JSON_ALONE)
 
 
 def make_malformed_call(reason: str, name: str = "") -> ToolCall:
     return ToolCall(name, result=f"Error: {reason}", error=CallError.malformed)
 
 
-def parse_chat_tool_calls(
-    tokenizer: PreTrainedTokenizerBase, template: ResponseTemplate, text: str
-) -> list[tuple[Any, Any]]:
-    """The name and the arguments of each call in a message of a chat. Raises `ValueError` if one cannot be read."""
+def list_calls(message: Message | None) -> list[tuple[Any, Any]] | None:
+    """The name and the arguments of each call in a message of a chat. None if one cannot be read."""
+    if message is None:
+        return None
     try:
-        message = tokenizer.parse_response(text, template, prefix="")
         calls = [call.get("function", call) for call in message.get("tool_calls") or ()]
         return [(call["name"], call.get("arguments", call.get("parameters", {}))) for call in calls]
-    except (AttributeError, LookupError, TypeError, RecursionError) as error:  # valid JSON of another shape
-        raise ValueError(error) from error
+    except AttributeError, LookupError, TypeError:  # valid JSON of another shape
+        return None
 
 
 class ToolCallParser:
@@ -75,15 +47,11 @@ class ToolCallParser:
         self._parameters = {schema["function"]["name"]: schema["function"]["parameters"] for schema in schemas}
         self._validators = {name: Draft202012Validator(schema) for name, schema in self._parameters.items()}
 
-    def parse_chat_turn(
-        self, tokenizer: PreTrainedTokenizerBase, template: ResponseTemplate, text: str
-    ) -> list[ToolCall]:
+    def validate_chat_calls(self, message: Message | None, template: ResponseTemplate) -> list[ToolCall]:
         is_xml = template.get("fields", {}).get("tool_calls", {}).get("content") == "xml-inline"
-        try:
-            calls = parse_chat_tool_calls(tokenizer, template, text)
-            return [self._validate_call(name, arguments, is_xml) for name, arguments in calls]
-        except ValueError:
+        if (calls := list_calls(message)) is None:
             return [make_malformed_call("the call cannot be read. It needs the name of a tool and its arguments")]
+        return [self._validate_call(name, arguments, is_xml) for name, arguments in calls]
 
     def parse_plain_text(self, text: str) -> list[ToolCall]:
         """Parses the tool call at the end of a plain-text turn, which has at most one."""

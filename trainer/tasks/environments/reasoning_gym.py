@@ -20,6 +20,7 @@ from typing import Any
 from minrl.core.errors import ConfigError
 from minrl.core.rollout import Graded, Problem, Verdict
 from minrl.core.seeds import derive_seed
+from minrl.trainer.models.thinking import with_usual_tags
 from minrl.trainer.rewards.answers import ExtractionRule
 from minrl.trainer.rewards.answers.extraction import extract_answer, format_as_response
 from minrl.trainer.rewards.answers.processes import GraderProcessPool, WorkerScript
@@ -103,7 +104,7 @@ class ReasoningGymTask:
 
     def verify_all(self, pairs: Sequence[tuple[Problem, str]]) -> list[Graded]:
         """The scores. A response without an answer in the form of `take` is unparsable and scores 0."""
-        answers = [self.answer(problem.thinking_tag + response) for problem, response in pairs]
+        answers = [self.answer(with_usual_tags(problem, response)) for problem, response in pairs]
         requests = [
             self._request(problem, answer) for (problem, _), answer in zip(pairs, answers, strict=True) if answer
         ]

@@ -24,7 +24,7 @@ from minrl.trainer.recording.trial_ids import base_model_hash
 from minrl.trainer.sampling import RolloutSource
 
 _FILE = "rollouts.parquet"
-_TAG = "thinking_tag"  # a field of the problem; the other columns are fields of the rollout
+_OF_PROBLEM = ("thinking_tag", "thinking_marks")  # the other columns are fields of the rollout
 _FLOAT_LIST = pa.list_(pa.float64())
 _TOKEN_LIST = pa.list_(pa.int32())
 SCHEMA = pa.schema(
@@ -36,7 +36,8 @@ SCHEMA = pa.schema(
         ("finish_reason", pa.string()),
         ("logprobs", _FLOAT_LIST),
         ("entropies", _FLOAT_LIST),
-        (_TAG, pa.string()),
+        ("thinking_tag", pa.string()),
+        ("thinking_marks", pa.list_(pa.list_(pa.string()))),
     ]
 )
 
@@ -98,18 +99,21 @@ class CachedBaseSampler(RolloutSource):
 def _write_rollouts(path: Path, groups: Sequence[Sequence[Rollout]]) -> None:
     rollouts = [rollout for group in groups for rollout in group]
     columns = {
-        name: [getattr(rollout.problem if name == _TAG else rollout, name) for rollout in rollouts]
+        name: [getattr(rollout.problem if name in _OF_PROBLEM else rollout, name) for rollout in rollouts]
         for name in SCHEMA.names
     }
     pq.write_table(pa.table(columns, schema=SCHEMA), path, compression="zstd")
 
 
 def _read_rollouts(path: Path, problems: Sequence[Problem], n: int) -> list[list[Rollout]]:
-    rows: list[dict[str, Any]] = pq.read_table(path, partitioning=None).to_pylist()
-    row_problems = [replace(problems[index // n], thinking_tag=row.pop(_TAG)) for index, row in enumerate(rows)]
-    rollouts = [Rollout(problem, **_lists_to_tuples(row)) for problem, row in zip(row_problems, rows, strict=True)]
+    rollouts = []
+    for index, stored in enumerate(pq.read_table(path, partitioning=None).to_pylist()):
+        row = {name: _to_tuples(value) for name, value in stored.items()}
+        rollouts.append(Rollout(replace(problems[index // n], **{name: row.pop(name) for name in _OF_PROBLEM}), **row))
     return [rollouts[start : start + n] for start in range(0, len(rollouts), n)]
 
 
-def _lists_to_tuples(row: dict[str, Any]) -> dict[str, Any]:
-    return {name: tuple(value) if isinstance(value, list) else value for name, value in row.items()}
+def _to_tuples(value: Any) -> Any:
+    if not isinstance(value, list):
+        return value
+    return tuple(map(tuple, value)) if value and isinstance(value[0], list) else tuple(value)

@@ -34,8 +34,7 @@ def encode_sft_examples(tokenizer: PreTrainedTokenizerBase, examples: Sequence[t
     if tokenizer.chat_template is not None:
         tagged = with_thinking_tags(tokenizer, [problem for problem, _ in examples], prompts)
         examples = [
-            (problem, close_open_thinking(problem.thinking_tag, text))
-            for problem, (_, text) in zip(tagged, examples, strict=True)
+            (problem, close_open_thinking(problem, text)) for problem, (_, text) in zip(tagged, examples, strict=True)
         ]
     response_ids = tokenizer([response for _, response in examples], add_special_tokens=False)["input_ids"]
     return [

@@ -4,7 +4,7 @@ The numbers come from public logs of other trainers. benchmarks/studies/work.md 
 """
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from statistics import NormalDist
 
 from minrl.config import TrialConfig, is_pretrained
@@ -16,6 +16,7 @@ LOG_LENGTH_STD = 0.97
 NUMINA_MEDIANS = (386, 492, 644)  # Qwen2.5-Math-1.5B: its shortest batch, all batches, and its longest batch
 GSM8K_MEDIAN = 122  # Qwen2-7B-Instruct
 MAX_MEASURED_LIMIT = 4096  # the positions of Qwen2.5-Math. A higher limit suggests a model that reasons for longer
+LENGTH_GROWTH = NUMINA_MEDIANS[2] / NUMINA_MEDIANS[1]  # of a known length, in the slow scenario
 SAMPLING_SLOWDOWNS = (1.0, 1.5, 2.0)
 ASSUMED_PASS_RATE = 0.5  # the share of groups whose rewards differ, which pass the filter of dynamic sampling
 MIXED_SHARES = (ASSUMED_PASS_RATE, ASSUMED_PASS_RATE, 1.0)  # with partial credit, nearly all groups have an advantage
@@ -65,8 +66,26 @@ def assumed_token_lengths(config: TrialConfig) -> MeanTokenLengths:
     return expected.lengths
 
 
+def with_expected_length(config: TrialConfig, length: int | None) -> TrialConfig:
+    return replace(config, rollout=replace(config.rollout, expected_response_length=length))
+
+
+def describe_guessed_length(config: TrialConfig) -> str | None:
+    """A warning if the limit suggests far longer responses than those of the public runs."""
+    limit = config.rollout.max_response_length
+    if limit <= MAX_MEASURED_LIMIT or config.rollout.expected_response_length or not is_pretrained(config.model):
+        return None
+    return (
+        f"the forecast expects responses of {assumed_token_lengths(config).response:,.0f} tokens, although their "
+        f"limit is {limit:,}. A model that thinks writes far more: set rollout.expected_response_length, or rehearse "
+        "on the GPU"
+    )
+
+
 def _assume_response_lengths(config: TrialConfig) -> tuple[float, float, float]:
     limit = config.rollout.max_response_length
+    if (mean := config.rollout.expected_response_length) is not None:
+        return min(mean, limit), min(mean, limit), min(mean * LENGTH_GROWTH, limit)
     if not is_pretrained(config.model):  # a toy model, whose limit is chosen for its longest solution
         return limit / 4, limit / 2, limit
     short, expected, long = (capped_lognormal_mean(median, limit) for median in NUMINA_MEDIANS)

@@ -111,6 +111,7 @@ def _measure_meta_model(file: Path) -> DecoderShape:
     # Not by attributes, because transformers rejects those that differ between layers.
     sizes = text_config.to_dict()
     sizes |= {name: sizes.get(alias) for name, alias in text_config.attribute_map.items() if sizes.get(name) is None}
+    sizes["num_hidden_layers"] = text_config.num_hidden_layers  # some families calculate it
     sizes |= {"intermediate_size": 0, "max_position_embeddings": get_context_length(model.config) or 2**20}
     without_mlp = replace(parse_decoder_shape(sizes), intermediate_size=0)
     matrices = [layer.get_parameter("weight") for layer in list_linear_layers(decoder).values()]

@@ -10,9 +10,10 @@ from minrl import ConfigError, ToolCall
 from minrl.config.compose import compose
 from minrl.trainer.custom_code.tools import Tool
 from minrl.trainer.models.build import load_tokenizer
+from minrl.trainer.models.response_templates import KNOWN_TEMPLATES, parse_message
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
-from minrl.trainer.sampling.multi_turn.tool_call_parsing import KNOWN_TEMPLATES, ToolCallParser
+from minrl.trainer.sampling.multi_turn.tool_call_parsing import ToolCallParser
 from minrl.trainer.tasks.calculator import add
 from tests.trainer.sampling.multi_turn.conftest import PROBLEM, Scripted
 
@@ -180,7 +181,7 @@ def test_any_text_can_be_read(models):
     def check(text):
         calls = reader.parse_plain_text(text)
         for template in KNOWN_TEMPLATES:
-            calls += reader.parse_chat_turn(tokenizer, template, text)
+            calls += reader.validate_chat_calls(parse_message(tokenizer, text, "", template), template)
         for call in calls:
             assert call.error == "malformed" or isinstance(add(**call.arguments), int)
 
