@@ -130,7 +130,7 @@ def attend_linearly(mixed_qkv, b, a, output, layer_name):
         slot = int(requests.non_spec_state_indices_tensor[request])
         if requests.has_initial_state is not None and not requests.has_initial_state[request]:
             windows[slot], memories[slot] = 0, 0
-        memory = memories[slot]
+        memory = memories[slot].float()
         for token in range(start, end):
             mixed = convolve_next_tokens(mixed_qkv[[token]], windows, weight, None, layer.activation, [slot])
             query, key, value = (part[0, 0].float() for part in layer.rearrange_mixed_qkv(mixed))
@@ -144,3 +144,4 @@ def attend_linearly(mixed_qkv, b, a, output, layer_name):
             change = (value - torch.einsum("hk,hkv->hv", key, memory)) * rates[token, :, None]
             memory += key[:, :, None] * change[:, None]
             output[token] = torch.einsum("hk,hkv->hv", query, memory) / key.shape[-1] ** 0.5
+        memories[slot] = memory

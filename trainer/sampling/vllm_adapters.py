@@ -77,7 +77,8 @@ def add_adapters(model: Any, rank: int) -> None:
     if not supports_lora(model):  # such a model may reorder the rows of its weights
         return
     for name, layer in model.named_modules():
-        if isinstance(layer, LinearBase) and isinstance(layer.quant_method, UnquantizedLinearMethod):
+        is_plain = isinstance(layer, LinearBase) and isinstance(layer.quant_method, UnquantizedLinearMethod)
+        if is_plain and layer.weight.dim() == 2:  # vLLM also keeps convolutions in linear layers
             _add_adapter(layer, list_source_names(f"{name}.weight", model), rank)
 
 

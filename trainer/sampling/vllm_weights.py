@@ -77,8 +77,12 @@ def strip_owners(name: str) -> str:
 
 def list_source_names(name: str, model: Any) -> list[str]:
     """What transformers calls a weight of vLLM's `model`, such as q_proj, k_proj and v_proj for its qkv_proj."""
+    layer = model.get_submodule(name.rpartition(".")[0])
+    for original, renamed in getattr(getattr(model, "hf_to_vllm_mapper", None), "orig_to_new_substr", {}).items():
+        name = name.replace(renamed, original) if renamed else name
     *path, kind = strip_owners(name).split(".")
-    parts = getattr(model, "packed_modules_mapping", {}).get(path[-1] if path else None)
+    packed = getattr(model, "packed_modules_mapping", {}).get(path[-1] if path else None)
+    parts = getattr(layer, "lora_packed_modules", packed)  # in some layers of Gemma 4, the keys are also the values
     return [".".join([*path[:-1], part, kind]) for part in parts] if parts else [strip_owners(name)]
 
 

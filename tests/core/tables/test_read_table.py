@@ -60,6 +60,7 @@ FORMS: dict[str, bytes | str] = {
     "empty-rows.csv": csv().replace('\n"He', '\n,,\n\n"He') + ",,\n,,\n\n",
     "trailing.csv": csv().replace("level\n", "level,\n").replace("007\n", "007,\n"),
     "lines.jsonl": lines(ROWS),
+    "lines.txt": lines(ROWS),
     "lines.json": lines(ROWS),
     "LINES.JSONL": lines(ROWS).encode("utf-8-sig"),
     "lines-of-notepad.jsonl": lines(ROWS).replace("\n", "\r\n"),

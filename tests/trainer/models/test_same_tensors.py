@@ -282,3 +282,25 @@ def test_the_copy_in_mlflow_has_all_tensors_of_the_policy(base, tmp_path):
     _save_mlflow_model(TrialRecord(tmp_path), "m-1", str(tmp_path / "logged"), tmp_path / "policy")
     logged = load_file(tmp_path / "logged" / "model" / "model.safetensors")
     torch.testing.assert_close(logged, load_file(policy / "model.safetensors"), rtol=0, atol=0)
+
+
+def test_lora_leaves_out_the_layer_of_mamba_that_peft_cannot_adapt(tmp_path):
+    from transformers import NemotronHConfig, NemotronHForCausalLM
+
+    base = write_family(FAMILIES["llama3"], tmp_path)
+    sizes = {"vocab_size": 128, "hidden_size": 32, "intermediate_size": 32, "head_dim": 8, "ssm_state_size": 8}
+    heads = {
+        "num_attention_heads": 4,
+        "num_key_value_heads": 2,
+        "mamba_num_heads": 8,
+        "mamba_head_dim": 8,
+        "n_groups": 1,
+    }
+    layers = ["mamba", "attention", "mlp"]
+    NemotronHForCausalLM(NemotronHConfig(**sizes, **heads, layers_block_type=layers)).save_pretrained(base)
+    config = configure(base, "model.lora_rank=4")
+    shape, (policy, _) = read_decoder_shape(config.model), load_training_models(base, torch.float32, config, CPU)
+    adapted = {name.split(".lora_")[0].rpartition(".")[2] for name, _ in policy.named_parameters() if ".lora_" in name}
+    assert {"in_proj", "q_proj", "up_proj"} <= adapted
+    assert "out_proj" not in adapted
+    assert shape.adapter_parameters(4) == policy.num_parameters(only_trainable=True)

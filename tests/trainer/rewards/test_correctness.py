@@ -83,6 +83,13 @@ def test_the_form_of_openrlhf_gets_advice_that_works(row):
     assert graded(configured(code, row=row, name="adapted.py:f")).scores == (1.0, 0.0)
 
 
+def test_the_form_of_slime_gets_advice_that_works():
+    with pytest.raises(ConfigError, match=r"slime.*`response` and `ground_truth`"):
+        graded(configured("async def f(args, sample, **kwargs):\n    return 1\n"))
+    write("adapted.py", "async def f(response, ground_truth):\n    return response.endswith(ground_truth)\n")
+    assert graded(configured("", name="adapted.py:f")).scores == (1.0, 0.0)
+
+
 @pytest.mark.parametrize(
     ("values", "settings", "is_guess"),
     [

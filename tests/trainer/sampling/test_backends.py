@@ -79,8 +79,9 @@ def test_a_response_depends_on_its_seed_and_on_no_other_request(backend):
     assert backend.generate([]) == []
 
 
-def test_greedy_and_a_small_top_p_take_the_most_likely_token(backend, model):
-    requests = [replace(REQUESTS[0], sampling=sampling) for sampling in (GREEDY, SamplingOptions(top_p=1e-6))]
+def test_greedy_and_a_small_top_p_or_top_k_take_the_most_likely_token(backend, model):
+    samplings = GREEDY, SamplingOptions(top_p=1e-6), SamplingOptions(top_k=1)
+    requests = [replace(REQUESTS[0], sampling=sampling) for sampling in samplings]
     for request, answer in zip(requests, backend.generate(requests), strict=True):
         assert list(answer.tokens) == compute_logits(model, request, answer).argmax(-1).tolist()
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 import torch
-from transformers import TopPLogitsWarper
+from transformers import TopKLogitsWarper, TopPLogitsWarper
 
 from minrl.config import ModelConfig, RolloutConfig
 from minrl.config.sampling import GREEDY, SamplingOptions
@@ -76,10 +76,12 @@ def test_generate_gets_as_many_rows_as_fit(policy, monkeypatch, in_flight, rows)
     assert seen == rows
 
 
-def test_top_p_and_temperature_keep_the_tokens_that_generate_keeps(policy):
-    [group] = build_transformers(policy).sample(SUMS[:1], 2000, 5, SamplingOptions(0.7, 0.3, max_tokens=1))
+@pytest.mark.parametrize("top_k", [0, 12])
+def test_top_k_top_p_and_temperature_keep_the_tokens_that_generate_keeps(policy, top_k):
+    [group] = build_transformers(policy).sample(SUMS[:1], 2000, 5, SamplingOptions(0.7, 0.3, top_k=top_k, max_tokens=1))
     prompt = torch.tensor([group[0].prompt_ids])
-    [kept] = TopPLogitsWarper(0.3)(prompt, policy(prompt).logits[:, -1] / 0.7).isfinite()
+    logits = TopKLogitsWarper(top_k or 10**6)(prompt, policy(prompt).logits[:, -1] / 0.7)
+    [kept] = TopPLogitsWarper(0.3)(prompt, logits).isfinite()
     assert {rollout.response_ids[0] for rollout in group} == set(kept.nonzero()[:, 0].tolist())
 
 

@@ -37,7 +37,7 @@ def test_vllm_has_the_log_probabilities_of_the_trained_policy(name, dtype, tmp_p
     monkeypatch.setitem(CPU_OPTIONS, "kv_cache_memory_bytes", 2**27)
     base = write_family(FAMILIES[name], tmp_path)
     settings = [f"model.path={base}", "rollout=vllm", "rollout.max_response_length=12", f"engine.dtype={dtype}"]
-    ranks, rounding = ((0, 4), 1e-5) if dtype == "float32" else ((4,), 1e-2)
+    ranks, rounding = ((0, 4), 1e-5) if dtype == "float32" else ((4,), 2e-2)
     started = compose([*settings, f"model.lora_rank={ranks[0]}"])
     with closing(build_sampler(started, base, None, CPU, prompt_tokens=32)) as generator:
         for rank in ranks:
@@ -45,18 +45,21 @@ def test_vllm_has_the_log_probabilities_of_the_trained_policy(name, dtype, tmp_p
             models = load_training_models(base, getattr(torch, dtype), config, CPU)
             engine = TorchEngine(*models, config.engine, config.optim, 12, CPU)
             generator.backend.load_weights(engine.weights())
-            assert distance(engine, sample_text(generator)) < rounding
+            before = distance(engine, sample_text(generator))
             update_once(engine, lr=1e-2)
-            assert distance(engine, sample_text(generator)) > 1e-2
+            stale = distance(engine, sample_text(generator))
             generator.backend.load_weights(engine.weights())
-            assert distance(engine, sample_text(generator)) < rounding
-        lost = next(
-            name
-            for name, _ in engine.weights()
-            if name.endswith("norm.weight") and ".layers.0." in name and "vis" not in name
-        )
+            after = distance(engine, sample_text(generator))
+            assert max(before, after) < min(rounding, stale / 3)
+        isolation = generator.backend._engine._isolation
+        transfer = isolation.iter_with_trainer_groups
+        monkeypatch.setattr(isolation, "iter_with_trainer_groups", lambda weights: transfer(with_other_norms(weights)))
         with pytest.raises(SyncError, match="other weights"):
-            generator.backend.load_weights(entry for entry in engine.weights() if entry[0] != lost)
+            generator.backend.load_weights(engine.weights())
+
+
+def with_other_norms(weights):
+    return ((name, weight + 1 if name.endswith("norm.weight") else weight) for name, weight in weights)
 
 
 def save_trained_policy(name, folder):

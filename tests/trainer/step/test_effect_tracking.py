@@ -135,7 +135,7 @@ def test_a_parameter_that_the_function_never_reads_is_reported(module, tiny_conf
 @pytest.mark.parametrize(
     ("line", "named"),
     [
-        ("step.update(groups, tis_clip=2)", "tis_clip"),
+        ("step.update(groups, tis_clip=-2)", "tis_clip"),
         ("step.assign(groups, keep_all_wrong='false')", "keep_all_wrong"),
         ("rs[0].ref_logprobs = rs[0].logprobs.log()", "line 3"),
     ],

@@ -68,7 +68,9 @@ def test_nondeterministic_sampler_is_reported_by_its_metrics(
 ) -> None:
     kind, calls = type(parts.sampler), iter(range(100))
     sample = kind.sample
-    monkeypatch.setattr(kind, "sample", lambda self, problems, n, seed: sample(self, problems, n, seed + next(calls)))
+    monkeypatch.setattr(
+        kind, "sample", lambda self, problems, n, seed, *rest: sample(self, problems, n, seed + next(calls), *rest)
+    )
     assert keys.ROLLOUT_ENTROPY in check_determinism(parts).differs
 
 

@@ -19,7 +19,7 @@ from minrl.trainer.evaluation import policy_sampler, sampling
 from minrl.trainer.evaluation.planned import plan_evaluation_of_trial
 from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.recording.recipes import Recipe
-from minrl.trainer.sampling import shared_batches
+from minrl.trainer.sampling.sampler import Sampler
 from minrl.trainer.trial.named_evaluations import evaluate_trial
 from tests.in_process import own_modules
 from tests.trainer.trial.evaluated_again import read_scores
@@ -87,9 +87,9 @@ def read_result(record, name):
 
 @pytest.mark.parametrize("backend", ["native", "transformers"])
 def test_adding_an_evaluation_changes_no_other_result(make_trial, loaded, monkeypatch, backend):
-    sizes, together = [], shared_batches.sample_together
+    sizes, together = [], Sampler.sample_together
     monkeypatch.setattr(
-        shared_batches, "sample_together", lambda sampler, batch: sizes.append(len(batch)) or together(sampler, batch)
+        Sampler, "sample_together", lambda sampler, batch: sizes.append(len(batch)) or together(sampler, batch)
     )
     shared, alone = make_trial("shared", f"rollout={backend}"), make_trial("alone", f"rollout={backend}")
     run(shared, EVALUATIONS)

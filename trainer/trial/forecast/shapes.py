@@ -102,7 +102,7 @@ def _measure_meta_model(file: Path) -> DecoderShape:
     transformers knows where each family keeps its sizes, and the defaults of those that config.json leaves out.
     """
     from minrl.trainer.models.loading import build_meta_model, get_language_model, load_hf_config
-    from minrl.trainer.models.lora import list_linear_layers
+    from minrl.trainer.models.lora import list_adapted_layers, list_linear_layers
     from minrl.trainer.models.prompt_lengths import get_context_length
 
     model = build_meta_model(load_hf_config(file))
@@ -131,7 +131,9 @@ def _measure_meta_model(file: Path) -> DecoderShape:
         intermediate_size=max(0, round(mlp_width)),
         tied=model.get_output_embeddings().weight is model.get_input_embeddings().weight,
         counted_parameters=sum(parameter.numel() for parameter in model.parameters()),
-        counted_adapter=sum(sum(matrix.shape) for matrix in matrices),
+        counted_adapter=sum(
+            sum(layer.get_parameter("weight").shape) for layer in list_adapted_layers(decoder).values()
+        ),
         shares_prompts=get_family(model.config.to_dict()).shares_prefixes,
     )
 

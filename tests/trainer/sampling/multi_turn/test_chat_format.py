@@ -1,5 +1,7 @@
 """The tokens between turns are the chat template's, and calls are read in the model's own form."""
 
+import shutil
+from importlib.metadata import distribution
 from types import SimpleNamespace
 
 import pytest
@@ -186,3 +188,29 @@ def test_any_text_can_be_read(models):
             assert call.error == "malformed" or isinstance(add(**call.arguments), int)
 
     check()
+
+
+@pytest.mark.parametrize(
+    ("template", "end", "call"),
+    [
+        ("olmo3_instruct", "<|im_end|>", "<function_calls>add(a=3, b=4)</function_calls>"),
+        ("gptoss", "<|call|>", '<|channel|>commentary to=functions.add <|constrain|>json<|message|>{"a": 3, "b": 4}'),
+    ],
+)
+def test_calls_in_lines_and_in_channels(models, tmp_path, template, end, call):
+    from transformers import AutoConfig
+
+    folder = shutil.copytree(models["json"], tmp_path / "model")
+    tokenizer = load_tokenizer(folder)
+    specials = ["<|start|>", "<|end|>", "<|channel|>", "<|message|>", "<|call|>", "<|return|>", "<|constrain|>"]
+    tokenizer.add_special_tokens({"additional_special_tokens": specials, "eos_token": end})
+    tokenizer.chat_template = distribution("trl").locate_file(f"trl/chat_templates/{template}.jinja").read_text()
+    tokenizer.save_pretrained(folder)
+    AutoConfig.from_pretrained(folder, vocab_size=len(tokenizer)).save_pretrained(folder)
+    rules = EpisodeRules(
+        compose(["rollout.max_response_length=600", "rollout.max_prompt_length=1400"]), CALCULATOR, folder
+    )
+    policy = Scripted(rules, [call, "7"])
+    [[rollout]] = EpisodeSampler(policy, rules).sample([PROBLEM], 1, seed=0)
+    assert rollout.episode.turns[0].calls == (ToolCall("add", {"a": 3, "b": 4}, "7"),)
+    assert "7" in policy.contexts[1].rpartition(call)[2]

@@ -100,8 +100,12 @@ def test_all_consumers_agree_with_plain_code(counter, runs, bases_dir, seed):
         moved = step.score([written[0]] * len(forks), forks)
         for branch, text, example, other in zip(branches, written, examples, moved, strict=True):
             assert text.rollout.inserted == example.inserted == branch.rollout.inserted[:1]
-            assert other.rollout.sequence == example.sequence
-            loss = -check(example, text.logprobs, other.logprobs).mean().item()
+            loss = -check(example, text.logprobs).mean().item()
+            if other.problem.prefix == forks[0].prefix:  # a response keeps the replies within its own prefix
+                assert other.rollout.inserted == written[0].rollout.inserted
+            else:
+                assert other.rollout.sequence == example.sequence
+                check(example, other.logprobs)
         assert sft_forward_backward(model, [example], [[0]]) == pytest.approx(loss, abs=1e-4)
 
         # Evaluations, explanations and reward functions.

@@ -1,6 +1,7 @@
 """Common forms of episodes get their prompts and rewards, and no value that custom code returns is lost."""
 
 import json
+from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -129,7 +130,7 @@ def test_episodes_with_the_same_observation_get_different_random_numbers(play):
         draws.update((request.draw, index) for request in requests for index in range(n))
         return Scripted(play.rules, ["A"]).sample(requests, n, *options)
 
-    EpisodeSampler(SimpleNamespace(sample=sample), play.rules).sample([PROBLEM], 3, seed=0)
+    EpisodeSampler(SimpleNamespace(sample=sample, keep_awake=nullcontext), play.rules).sample([PROBLEM], 3, seed=0)
     assert len(draws) == 3
 
 

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import sqlite3
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -123,3 +124,16 @@ def test_columns_of_tools_are_named_as_unused(tmp_path, name, cells, named):
     task = load_task(config.task)
     task.heldout()
     assert [f"{named} are unused" in line for line in check_columns(config, task)] == ([True] if named else [])
+
+
+def test_the_request_in_a_row_of_nemo_gym_is_named_with_advice_that_works(tmp_path):
+    file = tmp_path / "rows.jsonl"
+    chats = [[{"role": "system", "content": "Think."}, {"role": "user", "content": f"Q{n}?"}] for n in range(30)]
+    rows = [{"question": f"Q{n}?", "answer": n, "responses_create_params": {"input": chats[n]}} for n in range(30)]
+    file.write_text("\n".join(map(json.dumps, rows)))
+    settings = ["task=math", "task.clean=false", f"task.params.train={file}"]
+    [warning] = check_columns(config := compose(settings), load_task(config.task))
+    [advice] = re.findall(r"set (\S+)\. All rows", warning)
+    task = load_task((config := compose([*settings, advice])).task)
+    assert task.heldout()[0].system == "Think."
+    assert not list(check_columns(config, task))
