@@ -79,9 +79,9 @@ trainer/algorithm/gae.py:
   - '_whiten_token_advantages: torch.zeros(0) -> torch.zeros(1)'
 trainer/algorithm/loss.py:
   A token of advantage 0 has a loss of 0 and a ceiling of 0:
-  - '_compute_policy_loss: advantages < 0 -> advantages <= 0'
+  - '_compute_policy_term: advantages < 0 -> advantages <= 0'
   'Both bounds are set or neither: the configuration is checked for it':
-  - '_compute_policy_loss: algorithm.clip_ratio_low is not None and algorithm.clip_ratio_high is -> algorithm.clip_ratio_low is not None or algorithm.clip_ratio_high is'
+  - '_compute_policy_term: algorithm.clip_ratio_low is not None and algorithm.clip_ratio_high is -> algorithm.clip_ratio_low is not None or algorithm.clip_ratio_high is'
   The last axis of two is the second:
   - 'compute_dpo_loss: signs.view(-1, 2).sum(-1) -> signs.view(-1, 2).sum(1)'
   - 'compute_dpo_loss: ((logprobs - ref_logprobs) * mask).sum(-1) -> ((logprobs - ref_logprobs) * mask).sum(1)'

@@ -15,17 +15,18 @@ def describe_scored_sample(runs: Runs) -> str:
     sizes = runs.runs.reindex(columns=_SIZE_KEYS).apply(pd.to_numeric, errors="coerce").astype(float)
     # Up to 0.9, the sample had whole groups, and runs logged no error of k1.
     is_spread = np.isin(runs.logged_positions, runs.get_metric_arrays(keys.ROLLOUT_KL_K1_ERROR)[0])
+    has_kl = np.isin(runs.logged_positions, runs.get_metric_arrays(keys.ROLLOUT_KL_K1)[0])
     described = [
         _describe_sample(setting, problems, n, spread)
-        for (setting, problems, n), spread in zip(sizes.to_numpy(), is_spread, strict=True)
+        for (setting, problems, n), spread in zip(sizes.to_numpy()[has_kl], is_spread[has_kl], strict=True)
     ]
     samples = list(filter(None, described))
     if not samples:
         return ""
-    run_count = "" if len(samples) == len(sizes) else f" in {len(samples)} of {len(sizes)} runs"
+    run_count = "" if len(samples) == len(described) else f" in {len(samples)} of {len(described)} runs"
     entropy_errors = runs.get_metric_arrays(keys.ROLLOUT_ENTROPY_ERROR)[2]
     subject = "KL was" if len(entropy_errors) and not entropy_errors.any() else "Entropy and KL were"
-    return f"{subject} measured on {' or '.join(sorted(set(samples)))}{run_count}"
+    return f"{subject} measured on {', and in other runs on '.join(sorted(set(samples)))}{run_count}"
 
 
 def _describe_sample(setting: float, problems: float, n: float, is_spread: bool) -> str:

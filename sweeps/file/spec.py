@@ -26,6 +26,7 @@ from minrl.sweeps.grid.overrides import decode_axis_value, encode_axis_value
 from minrl.sweeps.grid.sweep_grid import SIDE_STUDIES_DIR, SPECS_DIR, Axes, SweepGrid, find_code_folder
 from minrl.sweeps.grid.values import (
     DEFAULT_RETRIES,
+    MAX_EVALUATIONS,
     MAX_TRIALS,
     GpuPrice,
     TuningRecord,
@@ -278,6 +279,8 @@ def parse_evaluation_name(value: Any) -> str:
 
 def _parse_evaluations(value: Any) -> dict[str, tuple[str, ...]]:
     """A list has only benchmarks, each of which is an evaluation with its name."""
+    if len(value) > MAX_EVALUATIONS:
+        raise ConfigError(f"evaluations has {len(value):,}, and a sweep has {MAX_EVALUATIONS} at most: remove some")
     if isinstance(value, list):
         if setting := next((item for item in value if not is_benchmark(item)), None):
             raise ConfigError(f"evaluations: {setting!r} needs a name: write evaluations: {{NAME: [{setting}]}}")

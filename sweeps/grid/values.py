@@ -14,6 +14,7 @@ MAX_MAGNITUDE = 1e12
 DEFAULT_RETRIES = 3
 MAX_RETRIES = 100
 MAX_TRIALS = 10_000
+MAX_EVALUATIONS = 100  # named ones of a sweep
 SECONDS_PER_UNIT = {"hours": 3600.0, "minutes": 60.0, "seconds": 1.0}
 TIME_UNITS = {"h": "hours", "min": "minutes", "s": "seconds"}
 MAX_TAGS_LENGTH = 4000  # characters; one tag in MLflow records them all

@@ -141,8 +141,11 @@ def expand_to_trials(
     grid_sizes = (math.prod(map(len, spec.get_variant_axes(variant).values())) for variant in spec.variants)
     num_trials = len(trial_seeds) * sum(grid_sizes)
     if num_trials > MAX_TRIALS:
+        searches_beyond = spec.search is not None and spec.search["max_added"]
+        further = " with the values that the search may add" if searches_beyond else ""
+        advice = "lower search_beyond, or split it" if searches_beyond else "split it"
         raise ConfigError(
-            f"{spec.source}: these are {num_trials:,} trials, and a sweep has {MAX_TRIALS:,} at most: split it"
+            f"{spec.source}: these are {num_trials:,} trials{further}, and a sweep has {MAX_TRIALS:,} at most: {advice}"
         )
     cells = _collect_distinct_cells(spec, spec.trainer.build_cells(spec, trial_seeds, missing, runs_dir))
     cells = resolve_forks(spec, _evaluate_alike(spec, cells))

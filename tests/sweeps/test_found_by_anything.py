@@ -26,6 +26,14 @@ FOUND = {  # a file, and a part of what is said
         f"{GOOD}axes: {{optim.lr: [{', '.join(f'{n}e-9' for n in range(1, 5002))}]}}",
         "these are 10,002 trials",
     ),
+    "more trials than a search may add": (
+        GOOD.replace("[0, 1]", str(list(range(2000)))) + "search: {optim.lr: [1e-5, 1e-4, 1e-3]}",
+        "lower search_beyond",
+    ),
+    "more evaluations than a sweep has": (
+        f"{GOOD}evaluations: {{{', '.join(f'k{n}: [evaluation.final_k={n}]' for n in range(1, 102))}}}",
+        "evaluations has 101, and a sweep has 100 at most",
+    ),
 }
 OVERRIDES = {
     "rollout.n=1" + "0" * 30: "is too large",

@@ -52,7 +52,10 @@ def call_loss_function(function: CustomFunction, inputs: LossInputs) -> CustomLo
     totals: dict[str, Tensor] = {}
     for name, value in metrics.items():
         if not isinstance(value, Tensor) or value.shape not in (shape, shape[:1]):
-            raise ConfigError(f"{function.given}: metric {name!r} must have a value for each token or each response")
+            raise ConfigError(
+                f"{function.given}: metric {name!r} is {_describe_shape(value)}, but must have a value for each token, "
+                f"here {list(shape)}, or for each response, here {list(shape[:1])}"
+            )
         is_per_token = value.shape == shape
         metric_mask = inputs.mask if is_per_token else torch.ones_like(inputs.mask[:, 0])
         totals[TOTAL_PREFIX + name] = (value.detach() * metric_mask).where(metric_mask > 0, 0.0).sum()
@@ -70,5 +73,7 @@ def average_custom_metrics(totals: Mapping[str, float]) -> dict[str, float]:
     return {name: mean for name, mean in means.items() if math.isfinite(mean)}
 
 
-def _describe_shape(loss: Tensor) -> str:
-    return "a single number" if loss.dim() == 0 else f"a tensor of shape {list(loss.shape)}"
+def _describe_shape(value: object) -> str:
+    if not isinstance(value, Tensor):
+        return "no tensor"
+    return "a single number" if value.dim() == 0 else f"a tensor of shape {list(value.shape)}"

@@ -79,7 +79,7 @@ def compute_token_losses(
     log_ratio = (logprobs - old_logprobs) * mask
     token_advantages = advantages if advantages.dim() == 2 else advantages[:, None]
     if custom is None:
-        policy, clipped = _compute_policy_loss(logprobs, log_ratio, token_advantages, mask, algorithm)
+        policy, clipped = _compute_policy_term(logprobs, log_ratio, token_advantages, mask, algorithm)
     else:
         policy, clipped = custom.loss, torch.zeros_like(mask)
     kl = (
@@ -117,7 +117,7 @@ def preference_accuracies(margins: Tensor) -> Tensor:
     return torch.where(margins.abs() <= TIE_MARGIN, 0.5, (margins > 0).to(margins.dtype))
 
 
-def _compute_policy_loss(
+def _compute_policy_term(
     logprobs: Tensor, log_ratio: Tensor, advantages: Tensor, mask: Tensor, algorithm: AlgorithmConfig
 ) -> tuple[Tensor, Tensor]:
     """The policy loss of each token, and 1.0 where it is clipped, both [B, T].

@@ -79,7 +79,7 @@ def build_model_sampler(
     name = tokenizer.name_or_path or "the model"
     limits = compute_length_limits(rollout, get_context_length(model.config), name, prompt_tokens)
     backend: Backend = TransformersBackend(model, rollout.max_tokens_in_flight, is_shared)
-    if rollout.backend is not GeneratorBackend.transformers:
+    if rollout.backend is GeneratorBackend.native:
         if (reason := find_unsupported_reason(model)) is None:
             backend = NativeBackend(model, rollout.max_tokens_in_flight, dtype, is_shared)
         else:

@@ -114,7 +114,7 @@ def report(*overrides: str) -> str:
         "masked_badly": "returned NaN or infinity because of padding: batch.mask is 0",
         "centred": "put @compares_responses",
         "broken": "raised AttributeError in my_idea.py, line 42: 'LossInputs' object has no attribute 'nothing'",
-        "logs": "metric 'ratio' must have a value for each token or each response",
+        "logs": "but must have a value for each token, here [4, 6], or for each response, here [4]",
         "named": "minrl logs actor/grad_norm itself",
         "number": "algorithm.loss=my_idea:number is not a function",
         "reinforc": "has no 'reinforc' (did you mean 'reinforce'?)",
