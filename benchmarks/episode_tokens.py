@@ -24,7 +24,7 @@ from minrl.config.device import pick_device
 from minrl.core.rollout import Episode, Problem, Rollout
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.sampling import RolloutSource
-from minrl.trainer.sampling.build import build_sampler
+from minrl.trainer.sampling.build import build_sampler, build_saved_model_sampler
 from minrl.trainer.sampling.decoding.network import NativeDecoder
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
@@ -155,7 +155,7 @@ def measure_stop_strings(samplers: Sequence[str]) -> None:
         settings = ["engine.dtype=float32", "rollout.max_response_length=128", "rollout.max_tokens_in_flight=8192"]
         settings.append(f"resources.gpus={int(sampler == 'vllm')}")
         config = compose([f"rollout={sampler}", "task.max_turns=3", "rollout.temperature=0.7", *settings])
-        with closing(build_sampler(config, SMOLLM2, None, pick_device(config), 256)) as generator:
+        with closing(build_saved_model_sampler(config, SMOLLM2, pick_device(config), 256)) as generator:
             with count_tokens(sampler, generator) as counts, observe_calls(generator, "sample") as calls:
                 rollouts = sample_episodes(generator, EpisodeRules(config, CapitalSearch(), SMOLLM2), problems)
             with count_tokens(sampler, generator) as control:

@@ -5,8 +5,10 @@ from dataclasses import replace
 import torch
 
 from minrl.config.choices import Dtype, GeneratorBackend
+from minrl.trainer.models.build import load_policy
 from minrl.trainer.models.head import HeadOptions
 from minrl.trainer.models.logprobs import score_tokens
+from minrl.trainer.models.lora import iter_policy_weights
 from minrl.trainer.sampling.build import build_model_sampler, build_sampler
 
 
@@ -34,3 +36,9 @@ def build_vllm(base, config, prompt_tokens):
     return build_sampler(
         replace(config, rollout=rollout, engine=engine), base, None, torch.device("cpu"), prompt_tokens
     )
+
+
+def with_weights(sampler, base):
+    """vLLM starts without any."""
+    sampler.backend.load_weights(iter_policy_weights(load_policy(base, torch.float32)))
+    return sampler

@@ -84,7 +84,7 @@ def method(step):
     default_step(step)
     from vllm.compilation.caching import aot_compile_hash_factors
 
-    engine = step._components.sampler.sampler._engine
+    engine = step._components.sampler.sampler.backend._engine
     with engine._isolation():
         print("key of compiled code:", *aot_compile_hash_factors(engine._llm.llm_engine.vllm_config), flush=True)
 """

@@ -23,6 +23,7 @@ from minrl.trainer.sampling.build import build_sampler, build_saved_model_sample
 from minrl.trainer.trial.rehearsal.adapter_check import AdapterComparison, compare_large_adapter
 from minrl.trainer.trial.rehearsal.job import RehearsalError
 from tests import vllm_on_cpu
+from tests.hot_path import with_weights
 from tests.simulated_gpu import break_adapters, discard_tensors
 
 CPU = torch.device("cpu")
@@ -60,12 +61,11 @@ def test_a_saved_policy_samples_exactly_like_its_trial(sampler, tmp_path):
     config, base, saved = compose([*SETTINGS, f"rollout={sampler}"]), tmp_path / "base", tmp_path / "policy"
     engine = adapted_engine(config, base)
     with closing(build_sampler(config, base, None, CPU, prompt_tokens=8)) as generator:
-        untrained = sample(generator)
+        untrained = sample(with_weights(generator, base) if sampler == "vllm" else generator)
         generator.backend.load_weights(engine.weights())
         in_trial = sample(generator)
     assert in_trial != untrained
-    if sampler != "transformers":  # which returns no log-probabilities
-        assert distance(engine, in_trial) < distance(engine, untrained) / 20
+    assert distance(engine, in_trial) < distance(engine, untrained) / 20
     engine.save_policy(saved)
     copy_base_model_files(base, saved)
     without_lora = compose(
@@ -85,7 +85,7 @@ def test_adapters_that_vllm_cannot_apply_are_only_merged_in_float32(sampler, tmp
     with open_without_lora("bfloat16") as generator, pytest.raises(ConfigError, match="set rollout=transformers"):
         generator.backend.load_weights(engine.weights())
     with open_without_lora("float32") as generator:
-        untrained = sample(generator)
+        untrained = sample(with_weights(generator, tmp_path))
         generator.backend.load_weights(engine.weights())
         assert distance(engine, sample(generator)) < distance(engine, untrained) / 20
 
@@ -112,7 +112,7 @@ def test_one_sampler_evaluates_adapters_and_their_base_like_merged_models(sample
             used[name] = samplers.load_policy(model, config, prompt_tokens=8)
             texts[name] = [rollout.response for rollout in sample(used[name])]
     if sampler == "vllm":
-        assert len({id(each._engine) for each in used.values()}) == 1
+        assert len({id(each.backend._engine) for each in used.values()}) == 1
     assert texts["base"] != texts["first"] != texts["second"] == texts["merged"]
     if dtype == "bfloat16":  # in float32, only the adapters' base is rounded
         assert texts["base"] == texts["untrained"]

@@ -41,6 +41,9 @@ def written_base(folder: Path, shape: ModelConfig) -> Path:
     return folder
 
 
+NARROW = SamplingOptions(0.6, top_p=1e-6), SamplingOptions(0.6, top_k=1)
+
+
 def started(base: Path, config: RolloutConfig = ROLLOUT) -> Sampler:
     return build_vllm(base, TrialConfig(rollout=config), prompt_tokens=20)
 
@@ -116,10 +119,11 @@ def test_log_probabilities_have_the_temperature_of_the_samples(base: Path) -> No
     policy, reference = (load_policy(base, torch.float32) for _ in range(2))
     engine = TorchEngine(policy, reference, EngineConfig(), OptimConfig(), 12, CPU, temperature=0.6)
     try:
+        generator.follow(engine)
         rollouts = [rollout for group in generator.sample(PROBLEMS, 4, seed=0) for rollout in group]
         differences = check_sampler_sync(rollouts, engine.score(rollouts), TrialProgress())
         assert differences[keys.SYNC_LOGPROB_DIFF_MAX] < 1e-4
-        narrow = [generator.sample(PROBLEMS, 2, seed, SamplingOptions(0.6, top_p=1e-6)) for seed in (1, 2)]
+        narrow = [generator.sample(PROBLEMS, 2, seed, options) for seed, options in enumerate(NARROW)]
         likely = generator.sample(PROBLEMS, 2, 0, GREEDY)
         tokens = [[[rollout.response_ids for rollout in group] for group in groups] for groups in (*narrow, likely)]
         assert tokens[0] == tokens[1] == tokens[2], "the most likely token is left"

@@ -6,16 +6,14 @@ from contextlib import closing
 from unittest.mock import Mock
 
 import pytest
-import torch
 
 from minrl.config import ModelConfig, RolloutConfig, TrialConfig
 from minrl.core.errors import SyncError
 from minrl.core.rollout import Problem
-from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
-from minrl.trainer.models.lora import iter_policy_weights
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.sampling import vllm_engine
 from minrl.trainer.sampling.vllm_reuse import keep_vllm_running, release_engine, take_kept_engine
-from tests.hot_path import build_vllm
+from tests.hot_path import build_vllm, with_weights
 
 PROBLEMS = [Problem(f"p{index}", f"{index}+7=", "", "set", "level") for index in range(2)]
 
@@ -77,15 +75,16 @@ def test_the_next_model_gets_none_of_the_weights_and_ends_of_the_last(tmp_path, 
         return closing(build_vllm(tmp_path / name, config, prompt_tokens=20))
 
     with open_sampler("second") as alone:
-        expected = alone.sample(PROBLEMS, 2, 0)
+        expected = with_weights(alone, tmp_path / "second").sample(PROBLEMS, 2, 0)
     with keep_vllm_running():
         with open_sampler("first") as first:
+            with_weights(first, tmp_path / "first")
             assert {len(rollout.response_ids) for group in first.sample(PROBLEMS, 2, 0) for rollout in group} == {1}
         with open_sampler("second") as second:
             assert second.backend._engine is first.backend._engine
-            with pytest.raises(SyncError, match="was not given them again"):
+            with pytest.raises(SyncError, match="was not given weights"):
                 second.sample(PROBLEMS, 2, 0)
-            second.backend.load_weights(iter_policy_weights(load_policy(tmp_path / "second", torch.float32)))
+            with_weights(second, tmp_path / "second")
             assert second.sample(PROBLEMS, 2, 0) == expected
             monkeypatch.setattr(
                 second.backend._engine._llm.llm_engine, "step", Mock(side_effect=RuntimeError("out of memory"))

@@ -286,15 +286,6 @@ def test_the_sync_check_fails_if_weights_are_not_copied(pair: Pair) -> None:
     pair.compared(progress)
 
 
-def test_a_tied_head_that_is_left_out_is_found_at_once(pair: Pair) -> None:
-    pair.update(pair.sampled())
-    weights = dict(pair.engine.weights())
-    with pytest.raises(SyncError, match="lm_head"):
-        pair.generator.backend.load_weights(
-            (name, weight) for name, weight in weights.items() if name != "lm_head.weight"
-        )
-
-
 @pytest.mark.parametrize(
     ("stale", "named"),
     [

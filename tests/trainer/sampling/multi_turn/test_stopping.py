@@ -22,6 +22,7 @@ from minrl.trainer.sampling.distributed import assign_ranks
 from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from minrl.trainer.trial.base_models.ensure import ensure_base_model
+from tests.hot_path import with_weights
 from tests.trainer.sampling.multi_turn.conftest import COUNTER, HERE, PROBLEM, Scripted
 from tests.trainer.sampling.multi_turn.test_episodes import CALCULATOR, Guess, texts
 
@@ -40,7 +41,7 @@ def sampler(request, bases_dir, tmp_path_factory):
     limits = ["task.max_turns=20", "rollout.max_response_length=3000"]
     config = compose([f"rollout={request.param}", "engine.dtype=float32", *limits])
     with closing(build_sampler(config, base, None, torch.device("cpu"), 8)) as generator:
-        yield config, base, generator
+        yield config, base, with_weights(generator, base)
 
 
 @pytest.mark.parametrize("sampler", [VLLM, "native", "transformers"], indirect=True)
