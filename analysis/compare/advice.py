@@ -1,7 +1,7 @@
 """Finds the runs that would add most to a comparison, and what new seeds would give."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import partial
 
@@ -31,7 +31,7 @@ from minrl.analysis.measures.statuses import FAILED_STATUSES, PENDING_STATUSES
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.searches import list_searches
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT
-from minrl.analysis.statistics.means import ALPHA, MIN_UNITS, as_float
+from minrl.analysis.statistics.means import ALPHA, MIN_UNITS, MeanEstimate, as_float
 from minrl.core.values import pluralize
 
 DEFAULT_EFFECT_POINTS = 2  # without a margin, the power for an accuracy is that at this difference
@@ -117,7 +117,27 @@ def suggest_next_step(ranked: AdjustedDifference, supply: SeedSupply = UNKNOWN_S
         )
     if ranked.is_in_doubt and (doubt := difference.doubt) is not None:
         return NextStep(NextStepKind.inspect, f"the difference of {of} depends on {doubt}: {doubt.remedy}.")
-    return suggest_more_runs(difference, supply)
+    return _suggest_fresh_seeds(ranked, supply) or suggest_more_runs(difference, supply)
+
+
+def _suggest_fresh_seeds(ranked: AdjustedDifference, supply: SeedSupply) -> NextStep | None:
+    """After earlier tries, new seeds are tested alone. They have had no part in the choice, and need no correction."""
+    difference, estimate = ranked.difference, ranked.difference.estimate
+    if not (difference.num_tries and difference.is_tested and supply.sweep and estimate):
+        return None
+    if not has_variance_estimate(estimate) or is_interim_look(estimate, difference.n):
+        return None
+    question = replace(_ask_for_seeds(difference, estimate), alpha_now=ALPHA / 2 / ranked.num_tests)
+    advice = advise_seeds(question, pooled=False, seconds=supply.seconds)
+    if advice.seeds is None:
+        return None
+    seeds = choose_next_seeds(supply.sweep, advice.seeds)
+    span = f"{seeds[0]}-{seeds[-1]}"
+    text = (
+        f"{_describe_forecast(difference, advice.shown)}, and need no correction for earlier tries. "
+        f"Run the sweep with --add-seeds {span}, and compare with --only-seeds {span}."
+    )
+    return NextStep(NextStepKind.new_seeds, text, advice.options)
 
 
 def suggest_more_runs(
@@ -165,12 +185,18 @@ def advise_on_difference(
     The power is computed at the difference `margin`. Without one, it is `DEFAULT_EFFECT_POINTS` for an accuracy, and
     otherwise the standard deviation of a pair's difference. Any narrower interval is then worth its seeds.
     """
-    estimate, point_size = difference.estimate, percentage_point_size(difference)
+    estimate = difference.estimate
     if estimate is None or not has_variance_estimate(estimate):
         return None
+    return advise_seeds(_ask_for_seeds(difference, estimate, margin, alpha), supply.sweep is not None, supply.seconds)
+
+
+def _ask_for_seeds(
+    difference: PairedDifference, estimate: MeanEstimate, margin: float | None = None, alpha: float = ALPHA / 2
+) -> SeedQuestion:
+    point_size = percentage_point_size(difference)
     size = abs(margin or 0) or (as_float(estimate.sd) if point_size is None else DEFAULT_EFFECT_POINTS * point_size)
-    question = SeedQuestion(estimate, size, alpha, min_power=0.0 if margin is None else MIN_USEFUL_POWER)
-    return advise_seeds(question, supply.sweep is not None, supply.seconds)
+    return SeedQuestion(estimate, size, alpha, min_power=0.0 if margin is None else MIN_USEFUL_POWER)
 
 
 def _describe_forecast(difference: PairedDifference, option: SeedForecast, of_variants: str = "") -> str:

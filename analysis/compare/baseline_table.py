@@ -25,8 +25,8 @@ from minrl.analysis.compare.percentage_points import (
 )
 from minrl.analysis.compare.ranking import (
     AdjustedDifference,
-    apply_holm_correction,
     are_single_runs,
+    correct_for_study,
     rank_at_primary_endpoints,
     rank_variants,
 )
@@ -77,16 +77,17 @@ _MAX_LISTED = 20  # above this number, `describe_hidden_metrics` lists sections 
 
 @dataclass(frozen=True)
 class EndpointColumn:
-    """One endpoint: the baseline's mean, the differences of the other variants, and whether it is a main result.
-
-    family: the number of columns that are corrected together with it, including itself.
-    """
+    """One endpoint: the baseline's mean, the differences of the other variants, and whether it is a main result."""
 
     endpoint: str
     level: float
     ranked: Sequence[AdjustedDifference]
     is_headline: bool = False
-    family: int = 1
+
+    @property
+    def family(self) -> int:
+        """The number of columns that are corrected together with it, including itself."""
+        return self.ranked[0].num_endpoints if self.ranked else 1
 
     @property
     def words(self) -> str:
@@ -130,8 +131,8 @@ def compare_with_baseline(
 ) -> list[EndpointColumn]:
     """The columns of all variants minus the baseline `against`, headlines first. Every variant is in every column.
 
-    endpoints: the first is the headline. By default minrl chooses them. It then corrects the columns of the main result
-    together, and drops other columns in which no variant can be compared.
+    endpoints: the first is the headline. By default minrl chooses them. It then corrects the benchmarks of the main
+    result together, and drops other columns in which no variant can be compared.
     of: compares only this side. Like `against`, it may be the mean of several variants.
 
     Raises `NoPairError` if no variant has a pair of runs, and `ConfigError` if two variants are not comparable.
@@ -153,14 +154,11 @@ def compare_with_baseline(
         ranked = (
             primary_rankings[name] if name in primary_rankings else rank_variants(comparisons, against, name, of=of)
         )
-        family_size = len(primary_rankings) if name in primary_rankings else 1
         baseline_means = [
             comparisons.variant_mean(variant, name, against if isinstance(against, str) and not of else None)
             for variant in list_side_variants(against)
         ]
-        columns.append(
-            EndpointColumn(name, sum(baseline_means) / len(baseline_means), ranked, name in headline_names, family_size)
-        )
+        columns.append(EndpointColumn(name, sum(baseline_means) / len(baseline_means), ranked, name in headline_names))
     if not any(map(_has_pairs, columns)):
         raise NoPairError(
             "; ".join(
@@ -178,10 +176,11 @@ def compare_named_evaluations(comparisons: Comparisons, main: EndpointColumn) ->
     if comparisons.budget is not XAxis.step:
         return {}
     compared = {}
+    rows, against = [result.difference.sides[0] for result in main.ranked], main.ranked[0].difference.sides[1]
     for evaluation in list_evaluation_columns(comparisons.runs):
-        differences = [comparisons.try_compare(*result.difference.sides, evaluation.endpoint) for result in main.ranked]
-        level = fmean(comparisons.variant_mean(variant, evaluation.endpoint) for variant in differences[0].sides[1])
-        compared[evaluation] = EndpointColumn(evaluation.endpoint, level, apply_holm_correction(differences))
+        ranked = correct_for_study(comparisons, rows, against, [evaluation.endpoint])
+        level = fmean(comparisons.variant_mean(variant, evaluation.endpoint) for variant in against)
+        compared[evaluation] = EndpointColumn(evaluation.endpoint, level, ranked)
     return compared
 
 
@@ -222,13 +221,14 @@ def format_table_legend(columns: Sequence[EndpointColumn]) -> str:
         ]
     )
     if is_tested:
-        family = columns[0].family
+        family = max(column.family for column in columns)
         if family <= 1:
             scope = "the whole column"
         elif family == len(columns):
             scope = "the whole table"
         else:
-            scope = f"the first {family} columns together, and for each other column"
+            first = "the first" if columns[0].family > 1 else "the first column, for the next"
+            scope = f"{first} {family} columns together, and for each other column"
         text += f", {PLUS_MINUS} half of the 95% interval. *: significant after correction for {scope} (Holm, 5%)"
     if budget is not XAxis.step:
         return f"{text}. {describe_budget(budget)}"

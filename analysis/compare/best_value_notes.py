@@ -75,13 +75,15 @@ def _note_best_values(best: BestValues, variants: Collection[str], names: Displa
 
 def _note_removed_values(choices: Mapping[str, VariantChoice], names: DisplayNames) -> Iterator[ComparisonNote]:
     for variant, choice in choices.items():
-        if removed := choice.rivals.removed:
-            better = choice.rivals.find_better_removed_value()
+        better = choice.rivals.find_better_removed_value()
+        if removed := [value for value in choice.rivals.removed if value.is_searched or value is better]:
             values = [" with ".join(format_axis_values(dict(value.first.values))) for value in removed]
             if better is not None:
                 values[removed.index(better)] += " (better)"
             text = f"{join_truncated(values, _MAX_NAMED)} for {names.name_variant(variant)}"
-            yield ComparisonNote(NoteKind.removed_values, [variant], text, "tried earlier, and counted as searched")
+            is_searched = any(value.is_searched for value in removed)
+            label = "tried earlier, so the luck in this choice is subtracted" if is_searched else "tried earlier"
+            yield ComparisonNote(NoteKind.removed_values, [variant], text, label)
 
 
 def _note_edges(best: BestValues, names: DisplayNames) -> Iterator[ComparisonNote]:

@@ -14,6 +14,7 @@ import numpy as np
 
 from minrl.analysis.compare.rivals import Rivals, Scores, Unit, find_removed_values, tabulate_runs
 from minrl.analysis.compare.selection import SelectedRun, select_compared_runs
+from minrl.analysis.compare.value_faults import list_ruled_out_runs, list_unmeasured_runs
 from minrl.analysis.measures.endpoints import Endpoint
 from minrl.analysis.measures.headlines import infer_better_direction
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
@@ -22,7 +23,7 @@ from minrl.analysis.runs.frames import format_setting_value, list_used_axis_valu
 from minrl.analysis.runs.searches import list_dropped_values
 from minrl.analysis.runs.slices import keep_runs_without_axes
 from minrl.analysis.statistics.best_of import compute_choice_means
-from minrl.records.search import FAILED, read_fault
+from minrl.records.search import read_fault
 
 Cell = tuple[tuple[str, Any], ...]  # the value of each axis that a run uses
 
@@ -106,8 +107,9 @@ def _choose_cell(
     runs: Runs, axes: Sequence[str], selected: Mapping[SelectedRun, Cell], scores: Scores
 ) -> VariantChoice:
     measured: dict[Cell, dict[Unit, list[str]]] = {cell: {} for cell in selected.values()}
+    ruled_out, unmeasured = list_ruled_out_runs(runs), list_unmeasured_runs(runs, axes)
     for run, cell in selected.items():
-        if run.has_ended and np.isfinite(scores.by_run[run.run_id]):
+        if run.has_ended and run.run_id not in unmeasured and np.isfinite(scores.by_run[run.run_id]):
             measured[cell].setdefault(run.place.unit, []).append(run.run_id)
     cells, variant = tuple(measured), next(iter(selected)).variant
     table = tabulate_runs(measured.values(), scores.by_run, sorted(set().union(*measured.values())))
@@ -122,12 +124,15 @@ def _choose_cell(
     diverged = {cell for run, cell in selected.items() if states[run.run_id] == "diverged"}
     others = [measured[cell] for cell in cells if cell != best and faults.get(cell) is None and cell not in diverged]
     excluded = [cell for cell, gain in zip(cells, gains, strict=True) if cell != best and gain == -np.inf]
-    trailing = [measured[cell] for cell in excluded if cell in faults and faults[cell] is None]
-    unfinished = [measured[cell] for cell in excluded if cell not in faults and measured[cell]]
+    behind = [cell for cell in excluded if cell in faults and faults[cell] is None]
+    # Only a divergence or a stop rule says something about a value. After any other fault, it may be the best one.
+    lost = {cell for run, cell in selected.items() if run.run_id in ruled_out}
+    unfinished = [measured[cell] for cell in excluded if cell not in lost and cell not in behind]
     for value in dropped:
-        if read_fault(value) == FAILED and not value["values"].keys().isdisjoint(axes):
-            unfinished += [measured[cell] for cell in cells if _has_values(cell, value["values"])] or [{}]
-    rivals = Rivals(measured[best], others, removed, scores, trailing, unfinished)
+        has_runs = any(_has_values(cell, value["values"]) for cell in cells)
+        if read_fault(value) and not has_runs and not value["values"].keys().isdisjoint(axes):
+            unfinished.append({})
+    rivals = Rivals(measured[best], others, removed, scores, [measured[cell] for cell in behind], unfinished)
     ids = {cell: list(chain(*by_unit.values())) for cell, by_unit in measured.items() if by_unit}
     means = {cell: fmean(scores.by_run[run] for run in ids[cell]) for cell in ids}
     return VariantChoice(best, cells, means, {cell: len(measured[cell]) for cell in ids}, rivals)

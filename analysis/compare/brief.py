@@ -301,9 +301,9 @@ def describe_answer(columns: Sequence[EndpointColumn], names_endpoint: bool = Fa
         parts = [
             _describe_significant([result for result in clear if result.verdict == word], against) for word in verdicts
         ]
-        return (
-            f"{'; '.join(parts)}{endpoint_suffix} ({_describe_sample_size([result.difference for result in clear])})."
-        )
+        size = _describe_sample_size([result.difference for result in clear])
+        luck = ", corrected for luck" if any(result.difference.is_corrected for result in clear) else ""
+        return f"{'; '.join(parts)}{endpoint_suffix} ({size}{luck})."
     if doubted := [result.difference for result in ranked if result.is_in_doubt]:
         return (
             f"The difference of {_format_variant_names(doubted)} from {against}{endpoint_suffix} depends on "
@@ -450,10 +450,13 @@ def _explain_unclear_intervals(main: Sequence[EndpointColumn]) -> str | None:
     if not unclear:
         return None
     first = min(unclear, key=lambda result: result.p)
-    if first.difference.p < ALPHA:
+    kinds = {note.kind for note in first.difference.notes}
+    if first.difference.p < ALPHA or NoteKind.tries in kinds:
         cause = f"the correction for {first.num_tests} comparisons"
-    elif any(note.kind is NoteKind.earlier_looks for note in first.difference.notes):
+    elif NoteKind.earlier_looks in kinds:
         cause = "the correction for earlier tests"
+    elif first.difference.doubt is not None:
+        cause = f"allowing for {first.difference.doubt}"
     else:
         return None
     names = _format_variant_names(list({result.difference.of: result.difference for result in unclear}.values()))

@@ -4,13 +4,13 @@ A row of `minrl compare`, a test of a claim, a requirement of the gate and a sta
 `Question` to it. They differ only in what they then ask of the estimate, and in how many tests they correct for.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
 from typing import Any
 
-from minrl.analysis.compare.choice_effects import allow_for_choices
+from minrl.analysis.compare.choice_effects import allow_for_choices, allow_for_tries
 from minrl.analysis.compare.choosing import ChoiceRule, ChosenRuns, choose_runs
 from minrl.analysis.compare.conditions import SAME_SETTINGS, Condition, make_acceptable_failure, make_settings_failure
 from minrl.analysis.compare.endpoint_lookup import EndpointLookup
@@ -18,6 +18,7 @@ from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.request import ComparisonOptions, ComparisonRequest
 from minrl.analysis.compare.selection import RunSelection, check_comparable_settings, select_compared_runs
 from minrl.analysis.compare.subtract import compute_unit_differences, with_common_endpoint
+from minrl.analysis.compare.tries import Try, list_tries, select_counted_tries
 from minrl.analysis.compare.unit_differences import UnitDifferences
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.runs import Runs
@@ -49,6 +50,7 @@ class Question:
     request: the endpoint, the budget, and the values of the axes. reference: as in `select_compared_runs`.
     may_differ: patterns of the settings in which the variants may differ.
     about: what the answer applies to; by default what the design of the runs allows.
+    tries: those of the whole study, if the runs are only a part of it.
     """
 
     of: tuple[str, ...]
@@ -61,6 +63,7 @@ class Question:
     other_settings: OtherSettings = OtherSettings.reject
     looks: PlannedLooks = ONE_LOOK
     about: InferenceScope | None = None
+    tries: Sequence[Try] | None = None
 
 
 @dataclass(frozen=True)
@@ -110,6 +113,8 @@ def compare_runs(pool: Runs, question: Question) -> Comparison:
     values = compute_unit_differences(chosen.runs, selection, request, question.options)
     values = replace(values, conditions=(*values.conditions, *settings))
     values = allow_for_choices(values, chosen, selection, request)
+    tries = select_counted_tries(list_tries(pool) if question.tries is None else question.tries, selection)
+    values = allow_for_tries(values, tries, pool)
     best_axes = chosen.choices.axes if chosen.choices and not selection.absent else ()
     return Comparison(request, values, question.looks, question.about, best_axes)
 

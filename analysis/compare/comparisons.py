@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from typing import Any
 
 import numpy as np
@@ -21,6 +21,7 @@ from minrl.analysis.compare.estimator import ComparisonMethod, get_planned_looks
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.over_problems import ProblemIntervalEstimator
 from minrl.analysis.compare.request import ComparisonOptions, ComparisonRequest, HypothesisKind
+from minrl.analysis.compare.tries import list_tries
 from minrl.analysis.measures.benchmarks import (
     with_benchmark_mean,
 )
@@ -141,6 +142,7 @@ class Comparisons:
                 warns=warns,
                 choose_by=choose_by,
             )
+        given = sources
         sources = select_compared_ends(sources, variants, by_step=budget is XAxis.step)
         pooled = pool_sweeps(sources, accept or warns)
         planned = [str(trial["variant"]) for trial in pooled.missing]
@@ -156,6 +158,15 @@ class Comparisons:
         self.sources = sources
         others = [*pooled.runs["variant"].unique(), *planned]
         self.variants = [name for name in dict.fromkeys(map(str, [*present, *others])) if name in (variants or [name])]
+        self._open_all: Callable[[XAxis], Comparisons] | None = None  # if these are only some of the variants
+        whole = [source.all_variants or source for source in given]
+        hidden = [*others, *(name for source in whole for name in source.variants)]
+        if not set(hidden) <= set(self.variants):
+            all_variants = list(dict.fromkeys([*self.variants, *map(str, hidden)]))
+            self._open_all = cache(
+                partial(Comparisons, whole, all_variants, at, accept or warns, checks=False, choose_by=choose_by)
+            )
+        self._tries = list_tries(pooled.all_variants or pooled)
         self.options = ComparisonOptions(unpaired, accept or any(source.accepts_differences for source in sources))
         self.unpaired = unpaired
         self.looks = get_planned_looks(sources)
@@ -181,6 +192,16 @@ class Comparisons:
         changed = copy(self)
         changed._choose_runs(rule)
         return changed
+
+    def with_all_variants(self) -> Comparisons:
+        """The same study without the selection of variants. A verdict is corrected for all of them."""
+        if self._open_all is None:
+            return self
+        whole = self._open_all(self.budget)
+        if (whole._rule, whole.options) != (self._rule, self.options):
+            whole = whole._with_rule(self._rule)
+            whole.options = self.options
+        return whole
 
     def at_all_values(self) -> Comparisons:
         """The same study with the runs at all values of its axes. A difference is then their mean."""
@@ -286,6 +307,7 @@ class Comparisons:
             may_differ=self._may_differ,
             other_settings=self._other_settings,
             looks=self.looks,
+            tries=self._tries,
         )
         return compare_runs(self._pool, question)
 

@@ -10,6 +10,7 @@ from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.difference import (
     PairedDifference,
     describe_endpoint,
+    format_p_value,
 )
 from minrl.analysis.compare.estimator import ComparisonMethod
 from minrl.analysis.compare.footnotes import (
@@ -20,7 +21,7 @@ from minrl.analysis.compare.footnotes import (
 from minrl.analysis.compare.percentage_points import (
     choose_number_format,
 )
-from minrl.analysis.compare.ranking import apply_holm_correction
+from minrl.analysis.compare.ranking import correct_for_study, rank_at_primary_endpoints
 from minrl.analysis.compare.result_table import describe_difference
 from minrl.analysis.measures import headlines
 from minrl.analysis.measures.budget import describe_budget
@@ -114,10 +115,13 @@ def list_contrast_notes(by_endpoint: Mapping[str, PairedDifference]) -> list[str
     return [*run_usage.merge_endpoint_notes(notes), *describe_collapse_effects(list(by_endpoint.values())[:1])]
 
 
-def summarize_contrast(by_endpoint: Mapping[str, PairedDifference]) -> str:
+def summarize_contrast(comparisons: Comparisons, by_endpoint: Mapping[str, PairedDifference]) -> str:
     """Summarises `compare_at_all_endpoints`: the answer, and which other late endpoints clearly differ."""
     name, headline = next(iter(by_endpoint.items()))
-    column = EndpointColumn(name, nan, apply_holm_correction([headline]), is_headline=True)
+    of, against = headline.sides
+    rankings = rank_at_primary_endpoints(comparisons, against, of)
+    ranked = rankings.get(comparisons.endpoints.resolve(name)) or correct_for_study(comparisons, [of], against, [name])
+    column = EndpointColumn(name, nan, ranked, is_headline=True)
     return " ".join([describe_answer([column], names_endpoint=True), *describe_other_endpoints(by_endpoint)])
 
 
@@ -156,7 +160,7 @@ def build_endpoints_table(by_endpoint: Mapping[str, PairedDifference]) -> TextTa
                 label if difference.ratio else choose_number_format([difference]).add_unit(label),
                 cell.effect,
                 cell.interval or cell.noise or "-",
-                f"{difference.p:.2g}" if difference.is_tested else "-",
+                format_p_value(difference) if difference.is_tested else "-",
                 ", ".join(map(str, dict.fromkeys(difference.counts))),
                 difference.marks,
             ]

@@ -1,7 +1,7 @@
 """The result of a comparison, as all tables, figures and Python users get it."""
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from math import exp, inf, isfinite, nan
 from typing import NamedTuple
@@ -35,6 +35,8 @@ from minrl.records.display_names import NO_DISPLAY_NAMES, DisplayNames
 RUN_COLUMNS = ["run_id", "variant", "point", "base", "seed", "condition", "step", "used", "unused", "collapsed"]
 PLUS_MINUS = "\N{PLUS-MINUS SIGN}"
 TIMES = "\N{MULTIPLICATION SIGN}"
+LUCK_MARK = "corrected for luck in the choice of values"  # for a difference that is not that of the two means
+_CORRECTIONS = {NoteKind.earlier_looks: "earlier looks", NoteKind.tries: "earlier tries"}
 
 
 class GeometricMeanRatio(NamedTuple):
@@ -98,8 +100,10 @@ class _Significance:
     p: float
     doubt: Doubt | None = None
     unchecked: float = field(default=1.0, compare=False)
+    interval_p: float = field(default=1.0, compare=False)
     conditions: tuple[Condition, ...] = ()
     untested: str | None = None
+    num_tries: int = 0
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -139,8 +143,10 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
         effect: The mean of `of` minus `against`, without `luck`.
         low: The lower end of the two-sided 95% t interval.
         high: The upper end of that interval.
-        p: The two-sided p-value, not corrected for other comparisons. Failed runs count against the difference, so p
-            can be large although the interval excludes 0.
+        p: The two-sided p-value. It is corrected for earlier looks and tries, but not for the table's other rows.
+            Failed runs count against the difference. So p can be large although the interval excludes 0.
+        interval_p: The p-value that belongs to the interval, or to that of `ratio`. It has no such correction.
+        num_tries: How many removed variants and earlier versions a table counts as further rows.
         n: The number of pairs, or of units on the smaller side.
         of: The name of the compared side.
         against: The name of the baseline.
@@ -208,6 +214,11 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
     def has_numbers(self) -> bool:
         """Whether `effect` means something. It still does if the runs only differ in their origin."""
         return bool(self.n) and (self.failure is None or self.failure.keeps_numbers)
+
+    @property
+    def is_corrected(self) -> bool:
+        """Whether `luck` was subtracted, so that `effect` is not the difference of the measured means."""
+        return self.has_numbers and bool(self.luck)
 
     @property
     def has_interval(self) -> bool:
@@ -300,14 +311,15 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
     def __repr__(self) -> str:
         """One line for a terminal or a notebook."""
         unit = f" {self.unit}" if self.unit else ""
+        interval = format_confidence_interval(self)
         if self.ratio:
             unit += f", {TIMES}{self.ratio.value:.2f}"
+            interval = f"{self.ratio.low:.2f} to {self.ratio.high:.2f}"
         text = f"{self.of} - {self.against}, {self.endpoint}: {format_in_metric_scale(self, self.effect)}{unit}"
         if self.is_tested:
-            doubt = f" (it depends on {self.doubt})" if self.is_in_doubt else ""
-            text += f" (95% {format_confidence_interval(self)}), p = {self.p:.2g}{doubt}"
+            text += f" (95% {interval}), p = {format_p_value(self)}"
         elif self.has_interval:
-            text += f" (95% {format_confidence_interval(self)})"
+            text += f" (95% {interval})"
         elif self.untested is None:
             text += f" ({format_fallback_interval(self) or f'fewer than {MIN_UNITS} pairs have no interval'})"
         is_paired = self.method is not ComparisonMethod.welch and len(set(self.counts)) == 1
@@ -341,6 +353,19 @@ def format_ratio_and_interval(difference: PairedDifference) -> tuple[str, str]:
 def format_confidence_interval(difference: PairedDifference) -> str:
     """Formats the 95% interval as ``+0.0149 to +0.0255``."""
     return " to ".join(format_in_metric_scale(difference, end) for end in (difference.low, difference.high))
+
+
+def format_p_value(difference: PairedDifference) -> str:
+    """The p of the printed interval, and then that of the test if it is larger: ``0.02 (0.06 after ...)``."""
+    own, tested = f"{difference.interval_p:.2g}", f"{difference.p:.2g}"
+    causes = [words for kind, words in _CORRECTIONS.items() if any(note.kind is kind for note in difference.notes)]
+    if difference.doubt is not None:
+        causes.append(str(difference.doubt))
+    if difference.is_in_doubt and own == tested:
+        return f"{own} (it depends on {difference.doubt})"
+    if own == tested or not causes:
+        return own
+    return f"{own} ({tested} after allowing for {run_usage.join_with_conjunction(causes)})"
 
 
 def format_fallback_interval(difference: PairedDifference) -> str:
@@ -400,8 +425,10 @@ def build_difference(comparison: Comparison, endpoint: Endpoint, scale: float = 
         p=test.p,
         doubt=test.doubt,
         unchecked=test.unchecked,
+        interval_p=_compute_interval_p(log_ratio or estimated),
         conditions=values.conditions,
         untested=values.missing or (str(failure) if failure else None),
+        num_tries=len(values.tries.of_table),
         n=values.n,
         counts=values.counts,
         has_pairs=bool(values.weights),
@@ -456,6 +483,13 @@ def _run_t_test(estimated: MeanEstimate | None, log_ratio: MeanEstimate | None) 
         doubt=Doubt.reversal if has_reversal else find_main_doubt(tested, two_sided_p_value),
         all_doubts=tested.list_doubts(two_sided_p_value),
     )
+
+
+def _compute_interval_p(estimated: MeanEstimate | None) -> float:
+    """Like the interval, it is corrected only for planned looks."""
+    if estimated is None or not estimated.has_enough_units:
+        return 1.0
+    return two_sided_p_value(replace(estimated.unchecked, looks=PlannedLooks(estimated.looks.sizes)))
 
 
 def _compute_ratio(log_ratio: MeanEstimate | None, test: _TTestResult) -> GeometricMeanRatio | None:

@@ -11,6 +11,7 @@ from minrl.analysis.compare.former_cells import Values, find_former_cells
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.compare.selection import RunIdsByPair
+from minrl.analysis.compare.tries import list_tries
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.runs.axis_rules import BEST
 from minrl.analysis.runs.replicates import BASE_SEED
@@ -110,15 +111,19 @@ def _iter_seen_trials(pool: Runs) -> Iterator[set[str]]:
 
 
 def _list_other_lengths(pool: Runs, sides: Sequence[RunIdsByPair]) -> tuple[Values, ...]:
-    """Those of the side with more of them. One side may have stayed as it was, but it must have had its results."""
+    """Those of the side with more of them. One side may have stayed as it was, but it must have had its results.
+
+    An earlier version counts once, as a try.
+    """
     former = find_former_cells(pool)
+    counted = {trial_id for tried in list_tries(pool) for trial_id in tried.trial_ids}
     by_side = []
     for side in sides:
         units: dict[Values, set[tuple[int, int]]] = {}
         trained = [(key.unit, run) for key, row in side.items() for run in row if not run.endswith(UNTRAINED_SUFFIX)]
         for unit, run in trained:
             for cell in former.get(run, ()):
-                if cell.result is not None:
+                if cell.result is not None and cell.result.trial["trial_id"] not in counted:
                     units.setdefault(cell.length, set()).add(unit)
         lengths = [length for length, seen in units.items() if len(seen) >= MIN_UNITS]
         if trained and not lengths:

@@ -105,6 +105,7 @@ class Doubt(StrEnum):
     removed_value = "a better value that was removed"
     dropped_value = "a better value that the search has dropped"
     unfinished_value = "a value whose trials have failed or not finished"
+    luck = "luck in the choice of the best values"
     no_lead = "a lead that is not shown"
 
     @property
@@ -120,14 +121,18 @@ class Doubt(StrEnum):
             Doubt.reversal: "compare at each value, with --at",
             Doubt.removed_value: "put it back into the sweep file, or hold the setting with --at",
             Doubt.dropped_value: "search by this metric, with search_by, or train all values, with axes",
-            Doubt.unfinished_value: "run the sweep again, or remove that value from the sweep file",
+            Doubt.unfinished_value: "finish or retrain its trials, or remove that value from the sweep file",
+            Doubt.luck: "add seeds at the best values, and test them alone, with --only-seeds",
             Doubt.no_lead: "a share needs a lead, so train longer or use more seeds",
         }[self]
 
 
 @dataclass(frozen=True)
 class SensitivityCase:
-    """The differences [units] with doubtful values replaced. The flags are those of `SensitivityCheck`."""
+    """The differences [units] with doubtful values replaced. The flags are those of `SensitivityCheck`.
+
+    luck: replaces `UnitDifferences.luck`.
+    """
 
     doubt: Doubt
     values: Array
@@ -136,6 +141,7 @@ class SensitivityCase:
     below: bool = True
     is_for_sign: bool = False
     samples: UnpairedSamples | None = None
+    luck: tuple[float, float] | None = None
 
 
 def two_sided_p_value(estimated: MeanEstimate) -> float:

@@ -52,23 +52,28 @@ class FormerCell:
     length: its length of training; empty if it is that of the run.
     result: None if it lacks the run's seed. results: those of all its seeds.
     is_choice: it has left the file, and the file does not treat these settings as a condition of all variants.
+    chosen: the settings of which minrl chose its variant's best value at that time.
     """
 
     values: Values
     present: Values
     length: Values
-    headline: str
     result: FormerResult | None
     results: Sequence[FormerResult]
     is_choice: bool
+    chosen: frozenset[str]
 
 
-class _Settings(NamedTuple):
-    """The settings that can change a result. length: those that say how long the training is."""
+class CellSettings(NamedTuple):
+    """The settings that can change a result. length: those that say how long the training is.
+
+    chosen: the names of those of which minrl chose the best value. Only recorded cells have any.
+    """
 
     values: dict[str, Any]
     length: Values
     of_command: bool
+    chosen: frozenset[str] = frozenset()
 
 
 def has_tried_cells(runs: Runs) -> bool:
@@ -81,23 +86,37 @@ def find_former_cells(runs: Runs) -> Mapping[str, Sequence[FormerCell]]:
 
 
 def _iter_former_cells(runs: Runs) -> Iterator[tuple[str, list[FormerCell]]]:
-    if not has_tried_cells(runs):
-        return
-    history = _History([part.plan for part in runs.pooled_from or (runs,) if part.plan], runs.until)
+    if (history := read_trial_history(runs)) is not None:
+        for run_id, trial_id, seeds in list_seeds(runs):
+            yield run_id, history.list_former_cells(trial_id, *seeds)
+
+
+def list_seeds(runs: Runs) -> list[tuple[str, str, tuple[int, int]]]:
+    """The id of each trained run, that of its trial, and its seed with that of its base model."""
     columns = map(runs.read_column, ("run_id", "trial_id", "seed", BASE_SEED))
-    for run_id, trial_id, seed, base in zip(*columns, strict=True):
-        if not run_id.endswith(UNTRAINED_SUFFIX):
-            base_seed = runs.base_origins.get(int(base or 0), int(base or 0))
-            yield run_id, history.list_former_cells(trial_id, seed, base_seed)
+    return [
+        (run_id, trial_id, (seed, runs.base_origins.get(int(base or 0), int(base or 0))))
+        for run_id, trial_id, seed, base in zip(*columns, strict=True)
+        if not run_id.endswith(UNTRAINED_SUFFIX)
+    ]
 
 
-class _History:
+def read_trial_history(runs: Runs) -> TrialHistory | None:
+    """None if no edit has left a result behind."""
+    if not has_tried_cells(runs):
+        return None
+    plans = [part.plan for part in runs.pooled_from or (runs,) if part.plan]
+    return runs.cached(TrialHistory, lambda: TrialHistory(plans, runs.until))
+
+
+class TrialHistory:
     """The recorded and the planned cells of pooled sweeps. until: the step at which their runs are read."""
 
     def __init__(self, plans: Sequence[Plan], until: int | None) -> None:
         self._until = until
-        self._tried = [(cell, _read_settings(cell["settings"])) for plan in plans for cell in plan.get("tried", ())]
-        self._cells: list[tuple[str, _Settings]] = []  # the planned ones, each with its variant
+        tried = ((cell, _read_tried_settings(cell)) for plan in plans for cell in plan.get("tried", ()))
+        self.tried = [pair for pair in tried if until is None or dict(pair[1].length).get(_STEPS, 0) <= until]
+        self._cells: list[tuple[str, CellSettings]] = []  # the planned ones, each with its variant
         self._trials: dict[str, tuple[int, str]] = {}  # by id, the index of its cell and the hash of its inputs
         self._former: dict[tuple[int, str], list[FormerCell]] = {}  # by the entries of `_trials`
         for plan in plans:
@@ -115,6 +134,21 @@ class _History:
                 self._cells.append((entry["variant"], _read_settings(cells[key], self._until)))
             inputs = plan["settings"].get("inputs", {}).get(entry["directory"], {})
             self._trials[entry["trial_id"]] = indices[key], hash_inputs(inputs)
+
+    def find_planned(self, trial_id: str) -> tuple[CellSettings, str] | None:
+        """The settings of a planned trial, and the hash of its inputs."""
+        if trial_id not in self._trials:
+            return None
+        index, inputs = self._trials[trial_id]
+        return self._cells[index][1], inputs
+
+    def find_present_variant(self, name: str) -> str | None:
+        """The variant that once had this name; None if it was removed."""
+        variants = dict.fromkeys(variant for variant, _ in self._cells)
+        if same := [own for own in (name, name.rpartition("/")[2]) if own in variants]:
+            return same[0]
+        renamed = [variant for variant in variants if name in self._list_former_names(variant)]
+        return renamed[0] if len(renamed) == 1 else None
 
     def list_former_cells(self, trial_id: str, seed: int, base_seed: int) -> list[FormerCell]:
         if trial_id not in self._trials:
@@ -136,21 +170,21 @@ class _History:
                 is_like_run = (trial["inputs"], settings.length) == (inputs, own.length)
                 own_trial = self._find_trial_like(trial, own.values, settings.length)
                 results.append(FormerResult(trial, own_trial, is_like_run))
-            names = _list_differences(settings, own)
+            names = list_differences(settings, own)
             values, present = (tuple((name, side.values.get(name)) for name in names) for side in (settings, own))
             length = () if settings.length == own.length else settings.length
-            yield FormerCell(values, present, length, cell["headline"], None, results, is_choice)
+            yield FormerCell(values, present, length, None, results, is_choice, settings.chosen)
 
     def _find_trial_like(self, other: TriedTrial, values: Mapping[str, Any], length: Values) -> TriedTrial | None:
-        cells = (cell for cell, settings in self._tried if (settings.values, settings.length) == (values, length))
+        cells = (cell for cell, settings in self.tried if (settings.values, settings.length) == (values, length))
         wanted = other["seed"], other["base_seed"], other["inputs"]
         trials = (trial for cell in cells for trial in cell["trials"])
         return next((trial for trial in trials if (trial["seed"], trial["base_seed"], trial["inputs"]) == wanted), None)
 
-    def _iter_relatives(self, variant: str, own: _Settings) -> Iterator[tuple[TriedCell, _Settings, bool]]:
+    def _iter_relatives(self, variant: str, own: CellSettings) -> Iterator[tuple[TriedCell, CellSettings, bool]]:
         former_names = self._list_former_names(variant)
-        for cell, settings in self._tried:
-            names = _list_differences(settings, own)
+        for cell, settings in self.tried:
+            names = list_differences(settings, own)
             planned_in = {name for name, planned in self._cells if planned.values == settings.values}
             is_rate = all(map(is_learning_rate, names))
             if cell["variant"] in former_names:
@@ -158,16 +192,15 @@ class _History:
                 is_related = all(is_tunable_setting(name, values, not own.of_command) for name, values in pairs)
             else:
                 is_related = is_rate and not planned_in
-            is_too_late = self._until is not None and dict(settings.length).get(_STEPS, 0) > self._until
-            if is_related and not is_too_late and not (names and variant in planned_in):
+            if is_related and not (names and variant in planned_in):
                 yield cell, settings, not planned_in and (is_rate or any(map(self._varies_in_plan, names)))
 
     def _list_former_names(self, variant: str) -> set[str]:
         """Two names are of one variant if they have had equal settings."""
         names, known = {variant}, [settings.values for name, settings in self._cells if name == variant]
         while True:
-            is_own = [cell["variant"] in names or settings.values in known for cell, settings in self._tried]
-            own = list(compress(self._tried, is_own))
+            is_own = [cell["variant"] in names or settings.values in known for cell, settings in self.tried]
+            own = list(compress(self.tried, is_own))
             new_names = {cell["variant"] for cell, _ in own} - names
             new_values = [settings.values for _, settings in own if settings.values not in known]
             if not new_names and not new_values:
@@ -179,7 +212,13 @@ class _History:
         return len({repr(settings.values.get(name)) for _, settings in self._cells}) > 1
 
 
-def _read_settings(content: Mapping[str, Any], until: int | None = None) -> _Settings:
+def _read_tried_settings(cell: TriedCell) -> CellSettings:
+    settings = _read_settings(cell["settings"])
+    chosen = map(name_setting_column, cell["chosen"]) if "chosen" in cell else filter(is_learning_rate, settings.values)
+    return settings._replace(chosen=frozenset(chosen))
+
+
+def _read_settings(content: Mapping[str, Any], until: int | None = None) -> CellSettings:
     ignored = (*IGNORED_SETTINGS, *operational_settings() - {_STEPS})
     values, length = {}, {}
     flat: dict[str, Any] = flatten_config_dict(upgrade_settings(content))
@@ -192,8 +231,8 @@ def _read_settings(content: Mapping[str, Any], until: int | None = None) -> _Set
             length[name] = value
         elif not matches_any_glob(key, ignored) and not (isinstance(value, str) and is_masked(value, name)):
             values[name] = value
-    return _Settings(values, tuple(sorted(length.items())), not are_standard_settings(flat))
+    return CellSettings(values, tuple(sorted(length.items())), not are_standard_settings(flat))
 
 
-def _list_differences(first: _Settings, second: _Settings) -> list[str]:
+def list_differences(first: CellSettings, second: CellSettings) -> list[str]:
     return sorted(name for name in {*first.values, *second.values} if first.values.get(name) != second.values.get(name))

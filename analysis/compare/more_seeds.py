@@ -111,7 +111,7 @@ def _sd_bias_factor(df: float) -> float:
 
 def has_variance_estimate(estimate: MeanEstimate) -> bool:
     """Whether the runs show how much new ones would vary."""
-    return estimate.df >= MIN_UNITS - 1 and bool(estimate.se)
+    return estimate.df >= MIN_UNITS - 1 and bool(estimate.se) and bool(estimate.sd)
 
 
 def design_follow_up(estimate: MeanEstimate, num_seeds: int, pooled: bool = False, bases: int = 1) -> StudyDesign:
@@ -123,7 +123,8 @@ def design_follow_up(estimate: MeanEstimate, num_seeds: int, pooled: bool = Fals
     if not pooled:
         return StudyDesign(sd / sqrt(added), added - bases)
     num_looks = 1 if is_interim_look(estimate, estimate.n) else 1 + max(1, len(looks.taken))
-    return StudyDesign(sd / sqrt(estimate.n + added), estimate.df + added, looks, num_looks * looks.num_lengths)
+    num_tests = num_looks * looks.num_lengths * looks.num_tries
+    return StudyDesign(sd / sqrt(estimate.n + added), estimate.df + added, looks, num_tests)
 
 
 def advise_seeds(

@@ -22,6 +22,7 @@ class NoteKind(StrEnum):
     assumed = auto()  # how minrl has read a setting whose name has several meanings
     replaced_rewards = auto()  # a reward function's scores replaced a method's own rewards
     earlier_looks = auto()  # seeds or steps were added after a verdict, and p is corrected for that
+    tries = auto()  # variants were removed or edited after a result, and p is corrected for that
     guessed_verdicts = auto()  # it is unknown which scores of a reward are right answers
     other_origin = auto()  # the runs had other GPUs, the seeds had other files, or a record of these is lost
     other_data = auto()  # a variant trains on more or other data
@@ -38,7 +39,8 @@ class NoteKind(StrEnum):
 
 
 RUN_NOTE_KINDS = (NoteKind.left_out, NoteKind.not_complete, NoteKind.collapsed)  # rows of tables have marks for these
-STUDY_NOTE_KINDS = (NoteKind.cost, NoteKind.best_values, NoteKind.removed_values, NoteKind.edge)  # of no one endpoint
+# These are about no one endpoint.
+STUDY_NOTE_KINDS = (NoteKind.cost, NoteKind.best_values, NoteKind.removed_values, NoteKind.edge, NoteKind.tries)
 NO_TEST_NOTE_KINDS = (NoteKind.not_compared, NoteKind.not_tested)  # these repeat `PairedDifference.untested`
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import product
 from math import inf, isnan
 from typing import Any
 
@@ -9,10 +10,11 @@ from minrl.analysis.compare.comparisons import Comparisons, Side, list_side_vari
 from minrl.analysis.compare.difference import PairedDifference
 from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.run_usage import has_one_run_per_cell
-from minrl.analysis.measures.headlines import choose_primary_endpoints
+from minrl.analysis.measures.headlines import choose_headline_endpoints, choose_primary_endpoints
 from minrl.analysis.runs.settings import list_control_variants
 from minrl.analysis.statistics.holm import holm_adjust
 from minrl.analysis.statistics.means import ALPHA, MIN_UNITS
+from minrl.core.errors import ConfigError
 from minrl.core.limits import MAX_VARIANTS, LimitError
 
 SINGLE_RUN_CAVEAT = "One run for each variant cannot show whether a difference is more than chance"
@@ -25,7 +27,7 @@ class AdjustedDifference:
 
     is_in_doubt: it would be significant, but it depends on `PairedDifference.doubt`.
     is_control: its variant is a control among competing ones. It has a row, but no place in the headline.
-    num_tests: the number of differences for which p is corrected.
+    num_tests: the number of differences for which p is corrected. num_endpoints: at how many endpoints these are.
     """
 
     difference: PairedDifference
@@ -33,6 +35,7 @@ class AdjustedDifference:
     is_in_doubt: bool = False
     is_control: bool = False
     num_tests: int = 1
+    num_endpoints: int = 1
 
     @property
     def is_clear(self) -> bool:
@@ -70,7 +73,10 @@ def rank_variants_by_endpoint(
     at: Mapping[str, Any] | None = None,
     of: Side | None = None,
 ) -> dict[str, list[AdjustedDifference]]:
-    """The `rank_variants` at each endpoint, corrected for all variants and endpoints together."""
+    """The `rank_variants` at each endpoint, corrected for all variants and endpoints together.
+
+    The main result is always tested alone, so that it has one verdict.
+    """
     others = [of] if of else [name for name in comparisons.variants if name not in list_side_variants(against)]
     if len(others) > MAX_VARIANTS:
         raise LimitError(
@@ -80,14 +86,23 @@ def rank_variants_by_endpoint(
     controls = comparisons.runs.cached(list_control_variants, lambda: list_control_variants(comparisons.runs))
     if all(variant in controls for variant in others):  # then the question is about them
         controls = []
-    differences = [comparisons.try_compare(variant, against, name, at) for name in endpoints for variant in others]
-    ranked = (
-        replace(result, is_control=result.difference.of in controls) for result in apply_holm_correction(differences)
-    )
-    return {
-        name: sorted((next(ranked) for _ in others), key=lambda result: -_gain_for_ranking(result.difference))
-        for name in endpoints
-    }
+    main = find_main_endpoint(comparisons) if len(endpoints) > 1 else None
+    by_endpoint = {}
+    for family in ([name for name in endpoints if name == main], [name for name in endpoints if name != main]):
+        ranked = (
+            replace(result, is_control=result.difference.of in controls, num_endpoints=len(family))
+            for result in correct_for_study(comparisons, others, against, family, at)
+        )
+        for name in family:
+            results = [next(ranked) for _ in others]
+            by_endpoint[name] = sorted(results, key=lambda result: -_gain_for_ranking(result.difference))
+    return {name: by_endpoint[name] for name in endpoints}
+
+
+def find_main_endpoint(comparisons: Comparisons) -> str | None:
+    """None if the runs have no main result, or several of equal meaning."""
+    headlines = choose_headline_endpoints(comparisons.runs)
+    return comparisons.endpoints.resolve(headlines[0]) if len(headlines) == 1 else None
 
 
 def rank_at_primary_endpoints(
@@ -102,19 +117,55 @@ def rank_at_primary_endpoints(
     )
 
 
-def apply_holm_correction(differences: Sequence[PairedDifference]) -> list[AdjustedDifference]:
-    """The differences in the same order, corrected for the number of those that have a pair of runs."""
+def correct_for_study(
+    comparisons: Comparisons,
+    rows: Sequence[Side],
+    against: Side,
+    endpoints: Sequence[str],
+    at: Mapping[str, Any] | None = None,
+) -> list[AdjustedDifference]:
+    """The differences of these rows at each endpoint. They are also corrected for the variants that are not asked for.
+
+    A contrast is no row of the study's table, so it stands alone.
+    """
+    differences = [comparisons.try_compare(row, against, name, at) for name in endpoints for row in rows]
+    if not differences or any(len(list_side_variants(row)) > 1 for row in rows):
+        return apply_holm_correction(differences)
+    study = comparisons.with_all_variants()
+    asked = {name for side in (*rows, against) for name in list_side_variants(side)}
+    hidden = [name for name in study.variants if name not in asked]
+    if len(hidden) > MAX_VARIANTS:
+        return apply_holm_correction(differences, len(hidden) * len(endpoints))
+    others, num_unknown = [], 0
+    for name, variant in product(endpoints, hidden):
+        try:
+            others.append(study.try_compare(variant, against, name, at))
+        except ConfigError:  # it cannot share a table with these rows, but the user may have compared it
+            num_unknown += 1
+    return apply_holm_correction([*differences, *others], num_unknown)[: len(differences)]
+
+
+def apply_holm_correction(differences: Sequence[PairedDifference], num_unknown: int = 0) -> list[AdjustedDifference]:
+    """The differences in the same order, corrected for those that have a pair of runs, and for the earlier tries.
+
+    The p of a try is not known, so it counts as 1. Removing a row can therefore never lower the p of another.
+    num_unknown: further tests without a known p.
+    """
     compared = [difference for difference in differences if difference.n]
+    num_tries = max((difference.num_tries for difference in compared), default=0)
+    unknown = [1.0] * (num_unknown + num_tries * len({difference.metric for difference in compared}))
+    # A difference has corrected its own p for some of the tries.
+    counted = [difference.estimate.looks.num_tries if difference.estimate else 1 for difference in compared]
     adjusted_p_values = zip(
-        holm_adjust([difference.p for difference in compared]),
-        holm_adjust([difference.unchecked_p for difference in compared]),
+        holm_adjust([*(each.p / count for each, count in zip(compared, counted, strict=True)), *unknown]),
+        holm_adjust([*(each.unchecked_p / count for each, count in zip(compared, counted, strict=True)), *unknown]),
         strict=True,
     )
     ranked = []
     for difference in differences:
         p, unchecked = next(adjusted_p_values) if difference.n else (1.0, 1.0)
         is_in_doubt = difference.doubt is Doubt.reversal or (difference.doubt is not None and unchecked < ALPHA <= p)
-        ranked.append(AdjustedDifference(difference, float(p), is_in_doubt, num_tests=len(compared)))
+        ranked.append(AdjustedDifference(difference, float(p), is_in_doubt, num_tests=len(compared) + len(unknown)))
     return ranked
 
 

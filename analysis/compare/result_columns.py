@@ -13,7 +13,7 @@ import pandas as pd
 from minrl.analysis.compare import run_usage
 from minrl.analysis.compare.baseline_table import AVERAGED_WEIGHTS_NOTE, EndpointColumn
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, describe_endpoint
+from minrl.analysis.compare.difference import LUCK_MARK, PLUS_MINUS, PairedDifference, describe_endpoint
 from minrl.analysis.compare.notes import RUN_NOTE_KINDS, exclude_note_kinds
 from minrl.analysis.compare.percentage_points import NumberFormat, choose_endpoint_format
 from minrl.analysis.compare.ranking import AdjustedDifference
@@ -264,6 +264,8 @@ def _format_title(column: EndpointColumn, first: PairedDifference) -> str:
         title += format_baseline_mean(column)
     if any(result.difference.has_interval for result in column.ranked):
         title += ", 95% interval" if column.is_ratio else f", {PLUS_MINUS} 95%"
+    if any(result.difference.is_corrected for result in column.ranked):
+        title += f"; {LUCK_MARK}"
     if first.direction < 0:
         title += "; lower is better"
     return title

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from statistics import fmean
 from typing import NamedTuple
 
@@ -68,9 +69,13 @@ def measure_scores(runs: Runs, name: str, endpoint: Endpoint) -> Scores:
 
 @dataclass(frozen=True)
 class RemovedValue:
-    """Other settings with which a variant was trained. cells: its records, by the id of the run that replaces them."""
+    """Other settings with which a variant was trained. cells: its records, by the id of the run that replaces them.
+
+    is_searched: it has shared a row with the present value, and minrl has chosen between them. Otherwise it is a try.
+    """
 
     cells: Mapping[str, Sequence[FormerCell]]
+    is_searched: bool
 
     @property
     def first(self) -> FormerCell:
@@ -85,7 +90,7 @@ class RemovedValue:
     def measure_lead(self, run_id: str, scores: Scores) -> float:
         """The run's cell minus the removed one, after equal training; NaN if that is not known."""
         cells = self.cells.get(run_id, ())
-        leads = (_measure_lead(cell, cell.result, run_id, scores) for cell in cells if cell.result is not None)
+        leads = (_measure_lead(cell.result, run_id, scores) for cell in cells if cell.result is not None)
         return next((lead for lead in leads if lead is not None), np.nan)
 
     def list_recorded_leads(self, scores: Scores) -> Array:
@@ -98,20 +103,20 @@ class RemovedValue:
         for run_id, cells in self.cells.items():
             for cell in cells:
                 for result in cell.results:
-                    lead = _measure_lead(cell, result, run_id, scores)
+                    lead = _measure_lead(result, run_id, scores)
                     if lead is not None and np.isfinite(lead):
                         is_paired = result is cell.result or result.own is not None
                         (paired if is_paired else unpaired).setdefault(result.seeds, []).append(lead)
         return np.array(list(map(fmean, (unpaired | paired).values())))
 
 
-def _measure_lead(cell: FormerCell, result: FormerResult, run_id: str, scores: Scores) -> float | None:
-    """None without equal training. An accuracy that was not recorded has the lead of the main result."""
+def _measure_lead(result: FormerResult, run_id: str, scores: Scores) -> float | None:
+    """None without equal training, and NaN if this endpoint was not recorded."""
     trial, own, is_like_run = result
-    name = scores.name if scores.name in trial["scores"] or not scores.endpoint.is_share else cell.headline
+    name = scores.name
     if own is not None and name in own["scores"]:
         return scores.subtract(own["scores"][name], trial["scores"].get(name, np.nan))
-    return scores.subtract(scores.by_run[run_id], trial["scores"].get(scores.name, np.nan)) if is_like_run else None
+    return scores.subtract(scores.by_run[run_id], trial["scores"].get(name, np.nan)) if is_like_run else None
 
 
 def find_removed_values(runs: Runs, chosen: Collection[SelectedRun], best_axes: Collection[str]) -> list[RemovedValue]:
@@ -127,7 +132,11 @@ def find_removed_values(runs: Runs, chosen: Collection[SelectedRun], best_axes: 
         for cell in former.get(run.run_id, ()):
             if cell.values and fixed.isdisjoint(dict(cell.values)):
                 by_values.setdefault(cell.values, {}).setdefault(run.run_id, []).append(cell)
-    return list(map(RemovedValue, by_values.values()))
+    axes = set(map(name_setting_column, best_axes))
+    return [
+        RemovedValue(cells, any(dict(values).keys() <= cell.chosen | axes for cell in chain(*cells.values())))
+        for values, cells in by_values.items()
+    ]
 
 
 @dataclass(frozen=True)
@@ -163,8 +172,10 @@ class Rivals:
     def bound_removed_gain(self, scores: Scores) -> GainRange:
         """The gain at `find_better_removed_value`."""
         removed = self.find_better_removed_value()
-        leads = np.array([]) if removed is None else removed.list_recorded_leads(scores)
-        return self._bound_gain(leads, scores, self.deciding) if len(leads) else NO_GAIN
+        if removed is None:
+            return NO_GAIN
+        leads = removed.list_recorded_leads(scores)
+        return self._bound_gain(leads, scores, self.deciding) if len(leads) or scores.endpoint.is_share else NO_GAIN
 
     def bound_dropped_gain(self, scores: Scores) -> GainRange:
         """The gain at the best value that a search has dropped, if it is better by these scores."""
@@ -210,7 +221,8 @@ class Rivals:
         """The chosen cell minus each rival [rivals, units]."""
         own, *others = tabulate_runs([self.chosen, *self.others], scores.by_run, sorted(self.chosen))
         rows = [list(map(scores.subtract, own, other, strict=True)) for other in others]
-        rows += [self._list_removed_leads(removed, scores) for removed in self.removed if not removed.has_diverged]
+        lucky = (removed for removed in self.removed if removed.is_searched and not removed.has_diverged)
+        rows += [self._list_removed_leads(removed, scores) for removed in lucky]
         return np.array(rows, dtype=float).reshape(len(rows), len(self.chosen))
 
     def _list_removed_leads(self, removed: RemovedValue, scores: Scores) -> list[float]:

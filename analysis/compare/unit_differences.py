@@ -25,6 +25,7 @@ from minrl.analysis.compare.selection import (
     PairKey,
     RunIdsByPair,
 )
+from minrl.analysis.compare.tries import CountedTries
 from minrl.analysis.runs import UNTRAINED_SUFFIX
 from minrl.analysis.statistics.looks import PlannedLooks
 from minrl.analysis.statistics.means import (
@@ -56,6 +57,7 @@ class UnitDifferences:
     shared_variance: that of an error which all units have in common.
     share_ends: for a share, the same comparison with the shares 0 and 1.
     earlier_looks: the earlier verdicts on the same variants.
+    tries: the former rows for which p is corrected.
     luck: how much the choice of best values has raised the mean of `of`, and that of `against`.
     """
 
@@ -79,6 +81,7 @@ class UnitDifferences:
     shared_variance: float = 0.0
     share_ends: tuple[UnitDifferences, ...] = ()
     earlier_looks: EarlierLooks = field(default_factory=EarlierLooks)
+    tries: CountedTries = field(default_factory=CountedTries)
     luck: tuple[float, float] = (0.0, 0.0)
 
     @property
@@ -131,6 +134,7 @@ class UnitDifferences:
     def estimate(self, looks: PlannedLooks, about: InferenceScope | None = None) -> MeanEstimate:
         """The mean of at least one difference. `about` is for pairs, and defaults to what their design allows."""
         looks = replace(looks, taken=self.earlier_looks.sizes, num_lengths=1 + len(self.earlier_looks.lengths))
+        looks = replace(looks, num_tries=1 + len(self.tries.of_pair))
 
         def estimate_case(case: UnitDifferences | SensitivityCase) -> MeanEstimate:
             if case.samples is not None:
@@ -138,7 +142,7 @@ class UnitDifferences:
             else:
                 paired = estimate_mean(case.values, case.bases, about or choose_inference_scope(case.bases), looks)
                 measured = paired.with_resolution(self.resolution)
-            return measured.with_shared_variance(self.shared_variance).without_luck(*self.luck)
+            return measured.with_shared_variance(self.shared_variance).without_luck(*case.luck or self.luck)
 
         checks = [
             SensitivityCheck(case.doubt, estimate_case(case), case.above, case.below, case.is_for_sign)

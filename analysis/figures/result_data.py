@@ -13,6 +13,7 @@ from typing import Literal
 from minrl.analysis.compare import run_usage
 from minrl.analysis.compare.baseline_table import merge_difference_notes
 from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.difference import LUCK_MARK
 from minrl.analysis.compare.notes import ComparisonNote
 from minrl.analysis.compare.percentage_points import NumberFormat, choose_endpoint_format
 from minrl.analysis.compare.ranking import (
@@ -76,6 +77,7 @@ class VariantRow:
     mark: counts the runs that are not complete or not used, as in ``1 diverged, 1 of 10 collapsed``.
     low, high: the 95% interval of `effect`. p: corrected as in `minrl compare`. side: "" unless it is significant.
     cell: the mean and the difference as text. ends: the ends of the interval of a test, as in ``(2.0 to 5.5)``.
+    is_corrected: as in `PairedDifference`.
     """
 
     label: str
@@ -91,6 +93,7 @@ class VariantRow:
     p: float | None = None
     side: SignificantSide = ""
     ends: str = ""
+    is_corrected: bool = False
 
 
 @dataclass(frozen=True)
@@ -241,6 +244,7 @@ def _with_difference(row: VariantRow, ranked: AdjustedDifference, numbers: Numbe
     difference = ranked.difference
     cell = replace(describe_difference(ranked, numbers), mean=row.cell.mean)
     row = replace(row, mark=difference.mark, cell=cell, effect=difference.effect if difference.has_numbers else None)
+    row = replace(row, is_corrected=difference.is_corrected)
     if not difference.is_tested:
         return row
     side: SignificantSide = ""
@@ -329,6 +333,8 @@ def _describe_markers(panels: Sequence[ResultPanel], against: str) -> str:
         numbers = f"Numbers: difference from {against}"
         if any(row.p is not None for row in rows):
             numbers += ", with its 95% interval"
+        if any(row.is_corrected for row in rows):
+            numbers += f", {LUCK_MARK}"
         sentences.append(numbers)
     noise_kinds = {row.cell.noise.partition(" ")[0] for row in rows}
     sentences += [description for kind, description in NOISE_LEGEND.items() if kind in noise_kinds]

@@ -25,6 +25,11 @@ Ints = npt.NDArray[np.int64]
 Mask = npt.NDArray[np.bool_]
 
 
+def is_shorter(steps: float, other: float) -> bool:
+    """Whether a run with `steps` has trained less than one with `other`."""
+    return (1 + STEP_TOLERANCE) * steps < other
+
+
 @dataclass(frozen=True)
 class LoggedMetric:
     """One metric. values: [runs, steps], NaN where none is logged. not_finite: the last step with NaN or infinity."""

@@ -1,7 +1,7 @@
 """Draws the figures of a sweep, and writes them to a folder with its tables and an index page."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -73,7 +73,7 @@ def draw_sweep_figures(
     if labels is not None:
         if against is not None and against not in labels:
             raise ConfigError(f"--against {against} is not among --variants {','.join(labels)}: add it there")
-        runs = runs.select(labels)
+        runs = replace(runs.select(labels), all_variants=runs)
     check_comparable(runs, list_varied_settings([runs]), accept_differences)
     with use_appearance(appearance):
         metric_drawings = (

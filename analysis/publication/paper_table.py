@@ -236,13 +236,16 @@ def describe_holm_correction(results: PublicationResults) -> str:
     """Returns the phrase that follows the significance level, such as `` after Holm's correction for ...``."""
     joint = [column for column in results.columns if column.family > 1]
     separate = [column for column in results.columns if column.family == 1]
-    sizes = {sum(1 for ranked in column.ranked if ranked.difference.n) for column in separate}
+    sizes = {max(ranked.num_tests for ranked in column.ranked) for column in separate}
     noun = "endpoint" if results.details or results.metrics or not results.evaluations else "benchmark"
     if joint:
         size = max(ranked.num_tests for column in joint for ranked in column.ranked)
         others = f", and separately for each other {'endpoint' if results.details else 'score'}" if separate else ""
         if not has_benchmark_columns(results):
             scope = f"in {join_with_conjunction(name_with_weights(column.definition) for column in joint)}"
+        elif all(column.endpoint != BENCHMARK_MEAN for column in joint):
+            scope = f"on {'the main' if results.evaluations else 'the'} benchmarks"
+            others = f", and separately for their mean{' and each other score' if len(separate) > 1 else ''}"
         elif any(column.endpoint == BENCHMARK_MEAN for column in results.described):
             scope = f"on {'the main' if results.evaluations else 'the'} benchmarks and their mean"
         else:  # readers would take "their mean" for the column of the main result

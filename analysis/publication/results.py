@@ -107,7 +107,7 @@ class PublicationResults:
         if comparisons.budget is not XAxis.step:
             return self.terminal_columns
         benchmark_columns = [
-            EndpointColumn(name, comparisons.variant_mean(self.against, name, self.against), ranked, family=len(names))
+            EndpointColumn(name, comparisons.variant_mean(self.against, name, self.against), ranked)
             for name, ranked in rank_variants_by_endpoint(comparisons, self.against, names).items()
         ]
         return benchmark_columns + [column for column in self.terminal_columns if column.is_headline]

@@ -86,6 +86,7 @@ class Runs:
     held: the values of axes to which the runs were restricted (`slices.select_by_settings`).
     axis_rules: whether comparisons take the best value of an axis or its mean, if not by default (`axis_rules`).
     at_all_values: in a figure that shows only best values, the runs among which these were chosen.
+    all_variants: in a figure that shows only some variants, the runs of all. Verdicts are corrected for these.
     labelled_axes: the axes whose values have become a part of the variants' names (`label_by_axes`).
     pooled_looks: the planned looks of several sweeps, which have no common plan. Use `looks` instead.
     known_missing: replaces the plan's missing trials after runs were pooled or selected. Use `missing` instead.
@@ -127,6 +128,7 @@ class Runs:
     labelled_axes: tuple[str, ...] = ()
     axis_rules: Mapping[str, str] = field(default_factory=dict)
     at_all_values: Runs | None = field(default=None, repr=False)
+    all_variants: Runs | None = field(default=None, repr=False)
     earlier_ends: Mapping[str, tuple[int, ...]] = field(default_factory=dict, repr=False)
     until: int | None = None
     origins: Mapping[str, Origin] = field(default_factory=dict, repr=False)

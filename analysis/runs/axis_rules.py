@@ -1,12 +1,12 @@
 """Decides along which axes each variant is compared at its best value. A comparison averages over the others."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_setting_value, list_used_axis_values
 from minrl.analysis.runs.searches import list_searched_axes
-from minrl.records.plan import EMPTY_PLAN
+from minrl.records.plan import EMPTY_PLAN, Plan
 
 BEST, MEAN = "best", "mean"  # values of `Runs.axis_rules`
 _LEARNING_RATES = ("lr", "lr_scale", "learning_rate")
@@ -27,12 +27,25 @@ def list_best_axes(runs: Runs) -> tuple[str, ...]:
     for axis in runs.axes:
         by_variant = list(_list_values_by_variant(runs, axis).values())
         has_other_values = runs.are_trials and any(values != by_variant[0] for values in by_variant)
-        is_own = _plans_different_values(runs, axis) and _is_tunable(runs, axis)
+        plans = (part.plan or EMPTY_PLAN for part in runs.pooled_from or (runs,))
+        is_own = any(_plans_different_values(plan, axis) for plan in plans) and _is_tunable(runs, axis)
         is_best = axis in searched or is_learning_rate(axis) or is_own
         rule = runs.axis_rules.get(axis, BEST if is_best and axis not in runs.declared.guessed_axes else MEAN)
         if rule == BEST and (has_other_values or any(len(values) > 1 for values in by_variant)):
             chosen.append(axis)
     return tuple(chosen)
+
+
+def list_planned_best_axes(plan: Plan, values: Mapping[str, Any], is_standard: bool) -> list[str]:
+    """`list_best_axes` for one trial of a plan, with these values of its axes."""
+    searched = plan["search"]["settings"] if "search" in plan else ()
+    return [
+        axis
+        for axis, value in values.items()
+        if axis in searched
+        or is_learning_rate(axis)
+        or (_plans_different_values(plan, axis) and is_tunable_setting(axis, [value], is_standard))
+    ]
 
 
 def list_tunable_axes(runs: Runs) -> tuple[str, ...]:
@@ -50,14 +63,11 @@ def are_numbers(values: Sequence[Any]) -> bool:
     return all(isinstance(value, int | float) and not isinstance(value, bool) for value in values)
 
 
-def _plans_different_values(runs: Runs, axis: str) -> bool:
+def _plans_different_values(plan: Plan, axis: str) -> bool:
     """Whether a sweep file gives its variants different values. Sweeps that only overlap are compared where they do."""
-    for part in runs.pooled_from or (runs,):
-        shared = (part.plan or EMPTY_PLAN).get("axes", {})
-        lists = [axes[axis] for axes in (shared, *shared.values()) if isinstance(axes, dict) and axis in axes]
-        if len({frozenset(map(repr, values)) for values in lists}) > 1:
-            return True
-    return False
+    shared = plan.get("axes", {})
+    lists = [axes[axis] for axes in (shared, *shared.values()) if isinstance(axes, dict) and axis in axes]
+    return len({frozenset(map(repr, values)) for values in lists}) > 1
 
 
 def is_tunable_setting(name: str, values: Sequence[Any], is_standard: bool) -> bool:

@@ -29,16 +29,19 @@ class PlannedLooks:
     sizes: the planned numbers of units, ascending. A study of fixed size has at most one.
     taken: the numbers of units at all looks so far, if some were not planned. They change p-values, but no interval.
     num_lengths: at how many lengths of training the study was tested. It also changes only p-values.
+    num_tries: how many versions of the comparison were tested, including this one. The same holds for it.
     """
 
     sizes: tuple[int, ...] = ()
     taken: tuple[int, ...] = ()
     num_lengths: int = 1
+    num_tries: int = 1
 
     def adjust_p_values(self, p: ArrayLike) -> NDArray[np.float64]:
         """One-sided p-values, corrected for all looks. They are never smaller than before."""
-        # How much the results at two lengths have in common is unknown, so this is Bonferroni's bound.
-        return np.minimum(1.0, self.num_lengths * self._adjust_for_sizes(np.asarray(p, dtype=np.float64)))
+        # How much the results of two lengths or versions have in common is unknown, so this is Bonferroni's bound.
+        adjusted = self._adjust_for_sizes(np.asarray(p, dtype=np.float64))
+        return np.minimum(1.0, self.num_lengths * self.num_tries * adjusted)
 
     def _adjust_for_sizes(self, raw: NDArray[np.float64]) -> NDArray[np.float64]:
         sizes = tuple(sorted({*self.sizes, *self.taken}))

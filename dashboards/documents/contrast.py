@@ -7,7 +7,7 @@ from minrl.analysis.compare.contrast import (
     list_contrast_notes,
     summarize_contrast,
 )
-from minrl.analysis.compare.difference import PairedDifference
+from minrl.analysis.compare.difference import PairedDifference, format_p_value
 from minrl.analysis.compare.footnotes import describe_test_methods
 from minrl.analysis.compare.notes import ComparisonNote
 from minrl.analysis.compare.percentage_points import choose_number_format
@@ -24,7 +24,8 @@ def contrast(session: DashboardSession, of: str, against: str | None = None, bud
     """Variant `of` minus variant `against`, at equal `budget`.
 
     Returns sentence; notes on runs; settings: key, first, second; rows: endpoint, label, unit, text (the difference
-    with its interval), p (None without a test), n, runs (those that are not complete).
+    with its interval), p (None without a test), p_text (with what has raised it), n, runs (those that are not
+    complete).
     """
     snapshot = session.get_snapshot()
     baseline = choose_baseline(snapshot.displayed_runs, against)
@@ -48,7 +49,7 @@ def contrast(session: DashboardSession, of: str, against: str | None = None, bud
     return {
         "of": of,
         "against": baseline,
-        "sentence": summarize_contrast(by_endpoint),
+        "sentence": summarize_contrast(comparisons, by_endpoint),
         "notes": list(map(_make_sentence, notes)),
         "settings": [{"key": setting.key, "first": setting.first, "second": setting.second} for setting in settings],
         "rows": list(map(_build_difference_row, (first, *side, *others))),
@@ -68,6 +69,7 @@ def _build_difference_row(difference: PairedDifference) -> dict[str, Any]:
         "unit": "" if difference.ratio else choose_number_format([difference]).unit,
         "text": describe_difference(difference).text,
         "p": difference.p if difference.is_tested else None,
+        "p_text": format_p_value(difference) if difference.is_tested else "",
         "n": difference.n,
         "runs": difference.marks,
     }

@@ -72,10 +72,6 @@ export function formatResult(value, measure) {
 }
 
 /** A p-value with two digits. */
-export function chance(p) {
-  return p === null ? "–" : p < 0.0001 ? "<0.0001" : p.toPrecision(2);
-}
-
 /** ``1:05`` for 65 seconds, ``2:03:00`` for hours. */
 export function duration(seconds) {
   const all = Math.max(0, Math.round(seconds));

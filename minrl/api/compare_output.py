@@ -79,9 +79,10 @@ def write_difference_figure(comparisons: Comparisons, against: str, folder: Path
     from minrl.analysis.figures.differences import difference_skip_reason, draw_difference_curves
     from minrl.analysis.figures.files import NO_BROWSER_MESSAGE, find_browser, write_drawings
 
-    runs = comparisons.runs
+    all_variants = comparisons.with_all_variants().at_all_values().runs
+    runs = replace(comparisons.runs, all_variants=all_variants)
     if comparisons.best is not None:  # the figure's heading needs the luck in the choice
-        runs = replace(runs, at_all_values=comparisons.at_all_values().runs)
+        runs = replace(runs, at_all_values=replace(comparisons.at_all_values().runs, all_variants=all_variants))
     if difference_skip_reason(runs, against) is not None:
         return
     drawing = draw_difference_curves(runs, comparisons.budget, against, comparisons.unpaired)

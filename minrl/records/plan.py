@@ -182,7 +182,7 @@ class Plan(TypedDict):
     # For each time that trials were added, the ids of those that had finished since the time before.
     # Absent: readers find them out from the submissions.
     earlier_looks: NotRequired[list[list[str]]]
-    tried: NotRequired[list[TriedCell]]  # what had finished whenever an edit removed a value or changed the length
+    tried: NotRequired[list[TriedCell]]  # what had finished whenever an edit removed a trial or changed its length
 
 
 # Stands in where there is no plan, as in `(plan or EMPTY_PLAN)["trials"]`. Never change it.

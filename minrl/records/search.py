@@ -7,7 +7,7 @@ A plan lists every trial that its search may need. Whatever shows or stores resu
 import re
 from collections.abc import Collection, Sequence
 from pathlib import Path
-from typing import TypedDict, cast
+from typing import NotRequired, TypedDict, cast
 
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_checksummed_json, write_checksummed_json
@@ -26,6 +26,7 @@ class SearchResult(TypedDict):
     gain: float | None  # more is better
     is_share: bool
     rank: int  # of the metric's meaning. A held-out accuracy has a lower one than a training reward
+    step: NotRequired[int]  # the last one, if the trainer decides on it. Absent: the trial has its planned length
 
 
 class SearchRecord(TypedDict):

@@ -3,6 +3,7 @@
 A trial with this file does not start either.
 """
 
+import re
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -10,6 +11,16 @@ from minrl.core.files import write_atomically
 from minrl.core.full_disk import create_from_spare, is_lack_of_space
 
 STOP_FILE = "stop.txt"  # its text is the reason
+
+
+def format_stop_rule(key: str, bound: float) -> str:
+    """The reason of a trial that a rule of `trainer.stop_below` has stopped."""
+    return f"{key} fell below {bound:g}"
+
+
+def is_stop_rule(reason: str | None) -> bool:
+    """Whether a stopped trial has this reason from `format_stop_rule`, and not from the user."""
+    return re.fullmatch(r"\S+ fell below \S+", reason or "") is not None
 
 
 def request_stop(trial: Path, reason: str, runner_folders: Sequence[Path] = ()) -> None:

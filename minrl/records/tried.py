@@ -1,7 +1,7 @@
 """The entry ``tried`` of a plan: results that the user has seen, and then left by editing the sweep file.
 
 It travels with the plan to archives, to MLflow and to sweeps that reuse trials, and it outlives the trials' folders.
-`sweeps.running.tried` writes it, and `analysis.compare.former_cells` reads it.
+`sweeps.running.tried` writes it, and `analysis.compare.tries` counts it.
 """
 
 from collections.abc import Mapping
@@ -28,6 +28,7 @@ class TriedCell(TypedDict):
     settings: dict[str, Any]  # the complete configuration, with the seeds 0
     headline: str  # the endpoint of its main result; empty if it has none
     trials: list[TriedTrial]
+    chosen: NotRequired[list[str]]  # the axes of which minrl chose the best value. Absent: any learning rate
 
 
 def hash_inputs(inputs: Mapping[str, str]) -> str:

@@ -45,4 +45,8 @@ def _measure_run(runs: Runs | None, metric: str | None, version: str) -> SearchR
     if not isfinite(value):
         raise ConfigError(f"it has no {endpoint.label} at its end")
     rank = int(classify_metric(name))
-    return {"version": version, "gain": direction * float(value), "is_share": endpoint.is_share, "rank": rank}
+    gain = direction * float(value)
+    result: SearchResult = {"version": version, "gain": gain, "is_share": endpoint.is_share, "rank": rank}
+    if comparisons.histories.sets_own_length.all():
+        result["step"] = int(comparisons.histories.last.iloc[0])
+    return result

@@ -19,6 +19,7 @@ from minrl.records.search import FAILED, SearchResult, format_fault
 from minrl.sweeps.planning.search_terms import DONE, TrialEnd, Urgency
 
 NO_RESULT = "had no result"
+TOO_SHORT = "ended earlier than the others"
 
 
 @dataclass(frozen=True)
@@ -87,6 +88,23 @@ def _list_neighbours(values: Sequence[_SearchedValue]) -> list[list[int]]:
     return neighbours
 
 
+def _list_short_trials(plan: Plan, results: Mapping[str, SearchResult]) -> set[str]:
+    """Those of one variant that cannot be ranked, because others at the same planned length have more steps."""
+    if len({result.get("step") for result in results.values()}) < 2:
+        return set()
+    from minrl.analysis.measures.evaluation_settings import is_training_length  # pandas is slow to import
+    from minrl.analysis.measures.histories import is_shorter
+
+    searched = {key for key in plan["search"]["settings"] if not is_training_length(key.rpartition(".")[2])}
+    groups: dict[str, dict[str, int]] = {}
+    for entry in plan["trials"]:
+        if (result := results.get(entry["trial_id"])) is not None and "step" in result:
+            planned = repr([pair for pair in entry["axes"].items() if pair[0] not in searched])
+            groups.setdefault(planned, {})[entry["trial_id"]] = result["step"]
+    longest = {planned: max(steps.values()) for planned, steps in groups.items()}
+    return {trial for key, steps in groups.items() for trial in steps if is_shorter(steps[trial], longest[key])}
+
+
 class VariantRace:
     """The race of one variant, in terms of its trials."""
 
@@ -101,6 +119,7 @@ class VariantRace:
         self._variant, self._values, self._seeds, self._ends = variant, values, plan["seeds"], ends
         self._results = {trial: results[trial] for value in values for trial in value.list_trials() if trial in results}
         self._best_rank = min((result["rank"] for result in self._results.values()), default=0)
+        self._too_short = _list_short_trials(plan, self._results)
         self._neighbours = _list_neighbours(values)
         gains = [[self._average(trials, index) for index, trials in enumerate(value.trials)] for value in values]
         listed = [index for index, value in enumerate(values) if _is_listed(plan, variant, value)]
@@ -113,7 +132,9 @@ class VariantRace:
         until then, because too high a learning rate can crash a trainer. Later, the race waits.
         """
         if trial in self._results:
-            return NO_RESULT if self._results[trial]["rank"] > self._best_rank else None
+            if self._results[trial]["rank"] > self._best_rank:
+                return NO_RESULT
+            return TOO_SHORT if trial in self._too_short else None
         state = self._ends[trial].state if trial in self._ends else DONE
         return None if state == DONE or (state == FAILED and seed_index >= FIRST_SEEDS) else state
 

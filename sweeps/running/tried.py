@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from minrl.config import TrialConfig
-from minrl.config.compose import config_to_dict
+from minrl.config.compose import config_to_dict, flatten_config_dict
 from minrl.core.nonfatal import warn_on_error
 from minrl.records.directory import TrialRecord
 from minrl.records.plan import EMPTY_PLAN, Plan, read_intact_plan
@@ -29,21 +30,24 @@ def list_tried_cells(
 ) -> list[TriedCell]:
     """The entry ``tried`` of the plan that has `trials`. archived: the work of those that come from archives.
 
-    Once a finished cell leaves the plan, all finished cells are recorded, because its lead is known only from them.
+    Once a finished trial leaves the plan, all finished cells are recorded, because its lead is known only from them.
     """
     cells = list((history.plan or EMPTY_PLAN).get("tried", ()))
     reused = [trial.elsewhere.folder for trial in trials if trial.elsewhere and trial.elsewhere.folder]
-    one_of_each = {trial.identity.point: trial for trial in trials}.values()
-    planned = [(trial.identity.variant, _to_cell_settings(trial.config)) for trial in one_of_each]
+    planned = {(trial.identity.trial_id, trial.config.trainer.steps) for trial in trials}
+
+    def leaves_results(finished: Sequence[_FinishedCell]) -> bool:
+        return any(_name_result(cell, trial) not in planned for cell, _ in finished for trial in cell["trials"])
+
     if _may_leave_results(history, trials):
-        finished = _read_finished_cells(history)
-        if any((cell["variant"], cell["settings"]) not in planned for cell, _ in _select_unrecorded(finished, cells)):
-            cells += _add_scores(_select_unrecorded(finished, cells))
-    for name, plan, finished in (*_iter_reused_sweeps(reused), *_iter_archived_sweeps(archived)):
-        earlier = list(plan.get("tried", ()))
-        if earlier or any(cell["settings"] not in [settings for _, settings in planned] for cell, _ in finished):
+        finished = _select_unrecorded(_read_finished_cells(history), cells)
+        if leaves_results(finished):
+            cells += _add_scores(finished)
+    for source in (*_iter_reused_sweeps(reused), *_iter_archived_sweeps(archived)):
+        earlier, finished = source.select_seen()
+        if earlier or leaves_results(finished):
             inherited = [*earlier, *_add_scores(_select_unrecorded(finished, earlier))]
-            renamed: list[TriedCell] = [{**cell, "variant": f"{name}/{cell['variant']}"} for cell in inherited]
+            renamed: list[TriedCell] = [{**cell, "variant": f"{source.name}/{cell['variant']}"} for cell in inherited]
             cells += [cell for cell in renamed if cell not in cells]
     return cells
 
@@ -64,6 +68,29 @@ def list_source_plans(trials: Sequence[PlannedTrial]) -> list[tuple[Plan, list[s
 type _FinishedCell = tuple[TriedCell, list[Path] | Runs]
 
 
+class _Source(NamedTuple):
+    """A sweep or an archive from which trials are reused. variants: theirs. finished: all of its cells."""
+
+    name: str
+    plan: Plan
+    variants: Collection[str]
+    finished: Sequence[_FinishedCell]
+
+    def select_seen(self) -> tuple[list[TriedCell], list[_FinishedCell]]:
+        """Its recorded and its finished cells that count for the new sweep.
+
+        A sweep that takes several variants repeats a comparison, so it inherits all tries. One that takes only a
+        baseline is a new study, and inherits the choice of that variant's values.
+        """
+        recorded, finished = list(self.plan.get("tried", ())), list(self.finished)
+        if len(self.variants) > 1:
+            return recorded, finished
+        finished = [(cell, source) for cell, source in finished if cell["variant"] in self.variants]
+        ids = {trial["trial_id"] for cell, _ in finished for trial in cell["trials"]}
+        names = {cell["variant"] for cell in recorded for trial in cell["trials"] if trial["trial_id"] in ids}
+        return [cell for cell in recorded if cell["variant"] in {*names, *self.variants}], finished
+
+
 def _may_leave_results(history: SweepHistory, trials: Sequence[PlannedTrial]) -> bool:
     """Decides without reading a trial."""
     steps = {trial.directory: trial.config.trainer.steps for trial in trials}
@@ -72,18 +99,19 @@ def _may_leave_results(history: SweepHistory, trials: Sequence[PlannedTrial]) ->
     return any(name not in steps or earlier.get(name, steps[name]) != steps[name] for name in names)
 
 
-def _to_cell_settings(config: TrialConfig) -> dict[str, Any]:
-    return config_to_dict(with_seeds(config, 0, 0))
-
-
 def _read_finished_cells(history: SweepHistory) -> list[_FinishedCell]:
     grouped: dict[str, tuple[TriedCell, list[Path]]] = {}
+    repeats, known = Counter[tuple[str, int, int]](), set[str]()
     for stored in filter(_is_finished, read_stored_trials(history)):
         identity, config, inputs = stored.identity, stored.config, hash_inputs(stored.submitted_inputs)
-        cell = _make_cell(identity.variant, config)
-        # A cell may have been trained with several versions of its code, and one seed must not occur twice.
-        cell, folders = grouped.setdefault(repr((cell, identity.axes, inputs)), (cell, []))
-        if all(trial["trial_id"] != identity.trial_id for trial in cell["trials"]):
+        if identity.trial_id not in known:
+            known.add(identity.trial_id)
+            plan = history.plan if stored.is_planned or stored.submission is None else stored.submission.plan
+            cell = _make_cell(plan or EMPTY_PLAN, identity.variant, identity.axes, config)
+            # A cell may have been trained with several versions of its code, and one seed must not occur twice.
+            place = repr((cell, identity.axes, inputs)), identity.seed, config.model.base_seed
+            repeats[place] += 1
+            cell, folders = grouped.setdefault(f"{place[0]} {repeats[place]}", (cell, []))
             cell["trials"].append(_make_trial(identity.trial_id, identity.seed, config.model.base_seed, inputs))
             folders.append(stored.folder)
     return list(grouped.values())
@@ -94,24 +122,28 @@ def _is_finished(trial: StoredTrial) -> bool:
     return status is not None and status.state.final and not has_more_steps(status, trial.config.trainer.steps)
 
 
-def _make_cell(variant: str, config: TrialConfig) -> TriedCell:
-    return {"variant": variant, "settings": _to_cell_settings(config), "headline": "", "trials": []}
+def _make_cell(plan: Plan, variant: str, axes: Mapping[str, Any], config: TrialConfig) -> TriedCell:
+    from minrl.analysis.runs.axis_rules import list_planned_best_axes  # pandas is slow to import
+    from minrl.analysis.runs.contents import are_standard_settings
+
+    settings = config_to_dict(with_seeds(config, 0, 0))
+    chosen = list_planned_best_axes(plan, axes, are_standard_settings(flatten_config_dict(settings)))
+    return {"variant": variant, "settings": settings, "headline": "", "trials": [], "chosen": chosen}
 
 
 def _make_trial(trial_id: str, seed: int, base_seed: int, inputs: str) -> TriedTrial:
     return {"trial_id": trial_id, "seed": seed, "base_seed": base_seed, "inputs": inputs, "scores": {}}
 
 
-def _iter_reused_sweeps(folders: Collection[Path]) -> Iterator[tuple[str, Plan, list[_FinishedCell]]]:
-    """Each sweep that has trained some of these trials, with the cells of their variants."""
+def _iter_reused_sweeps(folders: Collection[Path]) -> Iterator[_Source]:
+    """Each sweep that has trained some of these trials."""
     for sweep_dir in sorted({folder.parent for folder in folders}):
         if (plan := read_intact_plan(sweep_dir)) is not None:
             variants = {TrialRecord(folder).identity().variant for folder in folders if folder.parent == sweep_dir}
-            finished = _read_finished_cells(read_history(sweep_dir))
-            yield sweep_dir.name, plan, [(cell, source) for cell, source in finished if cell["variant"] in variants]
+            yield _Source(sweep_dir.name, plan, variants, _read_finished_cells(read_history(sweep_dir)))
 
 
-def _iter_archived_sweeps(archived: Collection[ArchivedTrial]) -> Iterator[tuple[str, Plan, list[_FinishedCell]]]:
+def _iter_archived_sweeps(archived: Collection[ArchivedTrial]) -> Iterator[_Source]:
     """`_iter_reused_sweeps` for the trials of archives."""
     for runs in {id(trial.runs): trial.runs for trial in archived}.values():
         plan = runs.plan or EMPTY_PLAN
@@ -120,24 +152,25 @@ def _iter_archived_sweeps(archived: Collection[ArchivedTrial]) -> Iterator[tuple
         configs = read_planned_configs(plan)
         grouped: dict[str, TriedCell] = {}
         for entry in plan["trials"]:
-            if entry["variant"] in variants and entry["directory"] in configs and entry["trial_id"] in bases:
-                cell = _make_cell(entry["variant"], configs[entry["directory"]])
+            if entry["directory"] in configs and entry["trial_id"] in bases:
+                cell = _make_cell(plan, entry["variant"], entry["axes"], configs[entry["directory"]])
                 inputs = hash_inputs(read_planned_inputs(plan, entry["directory"], None))
                 trial = _make_trial(entry["trial_id"], entry["seed"], int(bases[entry["trial_id"]] or 0), inputs)
                 grouped.setdefault(repr(cell), cell)["trials"].append(trial)
-        yield runs.sweep, plan, [(cell, runs) for cell in grouped.values()]
+        yield _Source(runs.sweep, plan, variants, [(cell, runs) for cell in grouped.values()])
+
+
+def _name_result(cell: TriedCell, trial: TriedTrial) -> tuple[str, int]:
+    return trial["trial_id"], cell["settings"]["trainer"]["steps"]
 
 
 def _select_unrecorded(finished: Sequence[_FinishedCell], recorded: Sequence[TriedCell]) -> list[_FinishedCell]:
     """The cells with only those trials that have no record under their name and at their length."""
-
-    def name_result(cell: TriedCell, trial: TriedTrial) -> tuple[str, str, int]:
-        return cell["variant"], trial["trial_id"], cell["settings"]["trainer"]["steps"]
-
-    known = {name_result(cell, trial) for cell in recorded for trial in cell["trials"]}
+    known = {(cell["variant"], _name_result(cell, trial)) for cell in recorded for trial in cell["trials"]}
     selected: list[_FinishedCell] = []
     for cell, source in finished:
-        if trials := [trial for trial in cell["trials"] if name_result(cell, trial) not in known]:
+        trials = [trial for trial in cell["trials"] if (cell["variant"], _name_result(cell, trial)) not in known]
+        if trials:
             selected.append(({**cell, "trials": trials}, source))
     return selected
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from minrl.config import TrainerConfig
 from minrl.core.errors import ConfigError
 from minrl.records.directory import LifecycleState
-from minrl.records.stop_request import read_stop_request
+from minrl.records.stop_request import format_stop_rule, read_stop_request
 
 # In steps 0 and 1, these metrics are those of the base model, because step 1 samples before its first update.
 BASE_METRIC_PREFIXES = ("val/", "rollout/", "reward/", "group/", "verify/", "response_length/")
@@ -32,7 +32,7 @@ def find_early_stop(metrics: Mapping[str, float], config: TrainerConfig, trial: 
             return EarlyStop(LifecycleState.done, f"stop_at: {key} reached {bound}")
     for key, bound in config.stop_below.items():
         if metrics.get(key, math.inf) < bound:
-            return EarlyStop(LifecycleState.stopped, f"{key} fell below {bound:g}")
+            return EarlyStop(LifecycleState.stopped, format_stop_rule(key, bound))
     reason = read_stop_request(trial)
     return None if reason is None else EarlyStop(LifecycleState.stopped, reason)
 

@@ -9,11 +9,16 @@ import pandas as pd
 
 from minrl.analysis.compare.baseline_table import LATE_MEAN, list_all_variants, merge_difference_notes
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import PLUS_MINUS
+from minrl.analysis.compare.difference import LUCK_MARK, PLUS_MINUS
 from minrl.analysis.compare.percentage_points import (
     choose_number_format,
 )
-from minrl.analysis.compare.ranking import AdjustedDifference, apply_holm_correction
+from minrl.analysis.compare.ranking import (
+    AdjustedDifference,
+    apply_holm_correction,
+    correct_for_study,
+    find_main_endpoint,
+)
 from minrl.analysis.compare.result_table import describe_difference
 from minrl.analysis.figures.differences import choose_baseline
 from minrl.analysis.measures.benchmarks import (
@@ -22,6 +27,7 @@ from minrl.analysis.measures.benchmarks import (
     find_benchmark_metrics,
     find_untrained_variant,
 )
+from minrl.analysis.measures.headlines import choose_headline_endpoints
 from minrl.analysis.measures.number_format import compute_display_scale, format_metric_value, format_share_in_points
 from minrl.analysis.measures.outcomes import describe_final_evaluation, find_end_accuracy_keys
 from minrl.analysis.publication.tables.final_scores import (
@@ -66,7 +72,10 @@ def compute_benchmark_scores(comparisons: Comparisons) -> pd.DataFrame:
 
 
 def compute_benchmark_differences(comparisons: Comparisons, against: str) -> BenchmarkDifferences:
-    """Subtracts the baseline at the same axis values from each grid cell, with Holm's correction for the table."""
+    """Subtracts the baseline at the same axis values from each grid cell, with Holm's correction for the table.
+
+    A mean that is the main result is tested alone, as in all other views.
+    """
     runs, sets = comparisons.runs, comparisons.endpoints.benchmarks
     endpoints = {choose_mean_heading(sets): BENCHMARK_MEAN, **sets} if sets else {}
     cells = runs.runs[runs.runs["variant"] != against].drop_duplicates("point")
@@ -76,7 +85,12 @@ def compute_benchmark_differences(comparisons: Comparisons, against: str) -> Ben
         for name, endpoint in endpoints.items()
         for point, variant, axis_values in points
     }
-    return dict(zip(differences, apply_holm_correction(list(differences.values())), strict=True))
+    main = {}
+    if not runs.axes and find_main_endpoint(comparisons) == BENCHMARK_MEAN:
+        means = correct_for_study(comparisons, [str(variant) for _, variant, _ in points], against, [BENCHMARK_MEAN])
+        main = dict(zip(differences, means, strict=False))  # the means come first
+    others = {cell: difference for cell, difference in differences.items() if cell not in main}
+    return main | dict(zip(others, apply_holm_correction(list(others.values())), strict=True))
 
 
 def build_benchmark_frame(
@@ -154,6 +168,8 @@ def format_score_table(
     if has_runs:
         head.append("runs")
     note = _build_table_note(table, runs, against if has_stars else "", intervals)
+    if mean_column is not None and any(entry.difference.is_corrected for entry in ranked.values()):
+        note += f" The difference is {LUCK_MARK}."
     if in_percent:
         note = f"In percent. {note}".rstrip()
     return FormattedScoreTable(["method", *head], rows, note)
@@ -175,7 +191,9 @@ def _build_table_note(table: pd.DataFrame, runs: Runs, against: str, intervals: 
         else:
             notes.append("Means over runs.")
     if against:
-        notes.append(f"*: differs from {against} after correction for the whole table (Holm, 5%).")
+        is_main = choose_headline_endpoints(runs) == [BENCHMARK_MEAN] and not runs.axes
+        scope = "all benchmarks together, and for the mean alone" if is_main else "the whole table"
+        notes.append(f"*: differs from {against} after correction for {scope} (Holm, 5%).")
         notes.append(f"The difference has {PLUS_MINUS} half of its 95% interval.")
     has_base_row = (table["point"] == "").any()
     if has_base_row:

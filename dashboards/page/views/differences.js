@@ -2,7 +2,7 @@
 
 import { aboutBands } from "../chart.js";
 import { get, offers } from "../documents.js";
-import { breakable, chance, choice, h, notShown, prose, table } from "../dom.js";
+import { breakable, choice, h, notShown, prose, table } from "../dom.js";
 import { panels } from "../panels.js";
 import { legend, shownPoints } from "../points.js";
 import { refill } from "../refill.js";
@@ -84,7 +84,7 @@ function endpoints({ rows }) {
   const cells = rows.map((row) => [
     row.label + (row.unit && `, ${row.unit}`),
     row.text,
-    ...(tested ? [chance(row.p), String(row.n)] : []),
+    ...(tested ? [row.p_text, String(row.n)] : []),
     ...(marked ? [row.runs] : []),
   ]);
   const head = ["endpoint", ...(tested ? ["difference, 95% interval", "p", "n"] : ["difference"]), ...(marked ? ["runs"] : [])];

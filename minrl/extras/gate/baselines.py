@@ -15,7 +15,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from minrl.analysis.compare.choice_effects import LOG_SUFFIX
+from minrl.analysis.compare.choice_effects import INDIRECT_SUFFIX, LOG_SUFFIX
 from minrl.analysis.compare.compared_runs import has_training_logs
 from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.provenance import read_hashed_problem_ids, read_problem_set_hashes, read_provenance
@@ -122,9 +122,10 @@ def _measure_luck(comparisons: Comparisons, variant: str, saved_keys: Sequence[s
     for name in (*ENDPOINTS, *saved_keys, *([BENCHMARK_MEAN] if endpoints.benchmarks else [])):
         if name == BENCHMARK_MEAN or any(is_measured_by(key, [name]) for key in saved_keys):
             scores = measure_scores(endpoints.runs, name, endpoints.define(name))
-            luck[name] = rivals.estimate_luck(scores)
+            suffix = "" if scores.has_endpoint(rivals.deciding.endpoint) else INDIRECT_SUFFIX
+            luck[name + suffix] = rivals.estimate_luck(scores)
             if find_metrics_named_like("kl", [scores.endpoint.key]):
-                luck[name + LOG_SUFFIX] = rivals.estimate_luck(scores._replace(is_log=True))
+                luck[name + LOG_SUFFIX + suffix] = rivals.estimate_luck(scores._replace(is_log=True))
     return {name: value for name, value in luck.items() if value and isfinite(value)}
 
 

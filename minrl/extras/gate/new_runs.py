@@ -15,7 +15,7 @@ from minrl.analysis.compare.run_usage import (
 from minrl.analysis.measures.collapses import CollapseDetector
 from minrl.analysis.measures.end_scores import FINAL_EVAL_ENDPOINTS
 from minrl.analysis.measures.endpoints import METRIC_PREFIX, get_endpoint
-from minrl.analysis.measures.histories import STEP_TOLERANCE, complete_metric_key
+from minrl.analysis.measures.histories import complete_metric_key, is_shorter
 from minrl.analysis.measures.statuses import CompletionStatus, find_endpoint_statuses
 from minrl.core.errors import ConfigError
 from minrl.core.values import pluralize
@@ -79,7 +79,7 @@ def find_incomplete_new_runs(
             yield run, run.unused
         elif run.gaps or run.thin:
             yield run, "lacks values"
-        elif (1 + STEP_TOLERANCE) * run.length < length and not run.is_planned:
+        elif is_shorter(run.length, length) and not run.is_planned:
             yield run, f"{run.length} steps, and {difference.against} has {length}"
         elif run.run_id in lacking:
             yield run, lacking[run.run_id]

@@ -31,7 +31,8 @@ if TYPE_CHECKING:
 
 
 def summary(runs: Runs, of: str = "mine", against: str = "grpo") -> str:
-    return summarize_contrast(compare_at_all_endpoints(Comparisons([runs], [of, against]), of, against))
+    comparisons = Comparisons([runs], [of, against])
+    return summarize_contrast(comparisons, compare_at_all_endpoints(comparisons, of, against))
 
 
 def test_every_row_equals_a_separate_comparison(planted: Planted) -> None:
@@ -68,7 +69,7 @@ def test_the_sentence_says_which_is_above_by_how_much_and_what_else_is_apart(pla
 def test_a_sentence_names_its_budget_once() -> None:
     runs = open_source("papers.zip:learning_rate", Path("nowhere"))
     comparisons = Comparisons([runs], ["raftpp", "grpo"]).at_budget(XAxis.generated_tokens)
-    text = summarize_contrast(compare_at_all_endpoints(comparisons, "raftpp", "grpo"))
+    text = summarize_contrast(comparisons, compare_at_all_endpoints(comparisons, "raftpp", "grpo"))
     assert ". With raftpp, " in text
     assert text.count("at equal generated tokens") == 1
 

@@ -161,7 +161,7 @@ def test_an_unclear_interval_without_0_is_explained():
     table = Study([runs]).table("old")
     assert table.frame["low"][0] > 0
     assert any("excludes 0: new. After the correction for 3 comparisons" in line for line in table.brief.caveats)
-    assert "excludes 0" not in repr(Study([runs]).table("old", of="new"))
+    assert "After the correction for 3 comparisons" in repr(Study([runs]).table("old", of="new"))
 
 
 def test_a_baseline_file_keeps_the_luck_of_a_search(tmp_path):

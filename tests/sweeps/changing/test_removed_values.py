@@ -25,6 +25,7 @@ WHOLE = {"variants": VARIANTS, "axes": {"lr": [2, 4]}}
 OWN_AXES = {"variants": VARIANTS, "axes": {"base": {"lr": [4]}, "mine": {"lr": [2]}}}
 IN_VARIANTS = {"variants": {"base": {"who": "base", "lr": 4}, "mine": {"who": "mine", "lr": 2}}}
 RENAMED = {"variants": {"base": {"who": "base", "lr": 4}, "ours": {"who": "mine", "lr": 2}}}
+CORRECTED = "p is corrected for earlier tries"
 
 
 class Grid(Study):
@@ -95,7 +96,7 @@ def test_the_baseline_does_not_lose_because_its_best_value_was_removed(grid):
     result = grid.read_result()
     assert result["interval"][0] > 0.05
     assert result["verdict"] == "undecided"
-    assert "tried earlier, and counted as searched: lr=4 (better) for base" in result["notes"]
+    assert "tried earlier, so the luck in this choice is subtracted: lr=4 (better) for base" in result["notes"]
     held = grid.read_result("week", "--at", "program.values.lr=2")
     assert (held["verdict"], held["luck"]) == ("above", 0)
 
@@ -112,7 +113,7 @@ def test_a_removed_method_is_no_value_of_another(tmp_path, monkeypatch):
     grid.submit_file({"variants": IN_VARIANTS["variants"] | {"other": {"who": "other", "lr": 4}}})
     grid.submit_file(IN_VARIANTS)
     result = grid.read_result()
-    assert (result["verdict"], result["luck"], result["notes"]) == ("above", 0, [])
+    assert (result["verdict"], result["luck"], result["notes"]) == ("undecided", 0, [f"{CORRECTED}: other"])
 
 
 def test_a_rate_of_minrls_trainer_counts_also_after_longer_training(tmp_path, monkeypatch):
@@ -122,5 +123,5 @@ def test_a_rate_of_minrls_trainer_counts_also_after_longer_training(tmp_path, mo
         study.settings |= {"optim.lr": rate, "trainer.steps": steps}
         study.submit()
         main = study.compare()[0]
-        assert (main["luck"] != 0) == (rate == 0.3)
-    assert sum(note.startswith("tried earlier, and counted as searched: lr=0.1") for note in main["notes"]) == 2
+        assert main["luck"] == 0  # each rate has had a row of its own
+        assert (f"{CORRECTED}: 1 earlier version of b" in main["notes"]) == (rate == 0.3)
