@@ -52,7 +52,9 @@ try {
 # Bars get their names, and more than four curves get no bands, as in the dashboard. MLflow has no setting for either.
 _CHART_ADDITIONS = """<style>
 .scatterlayer:has(> .trace:nth-child(5) .js-fill) .js-fill { display: none; } /* bands are the first traces */
-.minrl-name { font: 12px sans-serif; fill: white; stroke: #000000b0; stroke-width: 3px; paint-order: stroke; }
+/* Plotly gives each text in a bar its own inline style when it draws again. */
+.minrl-name { font: 12px sans-serif !important; fill: white !important; fill-opacity: 1 !important; }
+.minrl-name { stroke: #000000b0; stroke-width: 3px; paint-order: stroke; }
 </style>
 <script type="module">
 const SVG = "http://www.w3.org/2000/svg";
@@ -60,10 +62,17 @@ function nameBars(plot) {
   plot.querySelectorAll(".barlayer .point").forEach((bar, index) => {
     const name = bar.querySelector(".minrl-name") ?? bar.appendChild(document.createElementNS(SVG, "text"));
     name.classList.add("minrl-name");
-    const { x, y, height } = bar.querySelector("path").getBBox();
-    name.setAttribute("transform", `translate(${x + 6} ${y + height / 2 + 4})`);
-    const text = plot.data[0].names[index] ?? "";
+    const label = plot.data[0].names[index] ?? "";
+    const text = new Map(start.names).get(label) ?? label;
     if (name.textContent !== text) name.textContent = text;
+    // A name that would reach the bar's number stands behind it.
+    const path = bar.querySelector("path");
+    const { x, y, width, height } = path.getBBox();
+    const left = path.getBoundingClientRect().left;
+    const number = bar.querySelector(".bartext")?.getBoundingClientRect();
+    const fits = !number?.width || left + name.getComputedTextLength() + 12 <= number.left;
+    const offset = fits ? 0 : Math.max(width, number.right - left);
+    name.setAttribute("transform", `translate(${x + offset + 6} ${y + height / 2 + 4})`);
   });
 }
 new MutationObserver(() => {
@@ -104,6 +113,7 @@ def render_view_script(page: SweepPage) -> str:
             "view": json.dumps(page.state),
             "colours": {format_group_id(cell): colour for cell, colour in choose_group_colours(page.cells).items()},
         }
+    start["names"] = list(page.names.items())
     return _SCRIPT % json.dumps(start).replace("<", "\\u003c")
 
 

@@ -78,6 +78,8 @@ def _note_removed_values(choices: Mapping[str, VariantChoice], names: DisplayNam
         better = choice.rivals.find_better_removed_value()
         if removed := [value for value in choice.rivals.removed if value.is_searched or value is better]:
             values = [" with ".join(format_axis_values(dict(value.first.values))) for value in removed]
+            for index, value in enumerate(removed):
+                values[index] += "" if value in choice.narrowed else " in an earlier version"
             if better is not None:
                 values[removed.index(better)] += " (better)"
             text = f"{join_truncated(values, _MAX_NAMED)} for {names.name_variant(variant)}"

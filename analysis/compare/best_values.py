@@ -12,8 +12,9 @@ from typing import Any
 
 import numpy as np
 
-from minrl.analysis.compare.rivals import Rivals, Scores, Unit, find_removed_values, tabulate_runs
+from minrl.analysis.compare.rivals import RemovedValue, Rivals, Scores, Unit, find_removed_values, tabulate_runs
 from minrl.analysis.compare.selection import SelectedRun, select_compared_runs
+from minrl.analysis.compare.tries import list_tried_ids
 from minrl.analysis.compare.value_faults import list_ruled_out_runs, list_unmeasured_runs
 from minrl.analysis.measures.endpoints import Endpoint
 from minrl.analysis.measures.headlines import infer_better_direction
@@ -33,6 +34,7 @@ class VariantChoice:
     """The values of the axes at which one variant was trained, and the best of them.
 
     means, counts: the mean of the endpoint over all runs of each cell that has one, and the number of their units.
+    narrowed: the removed values at which the present version has run. Other ones belong to earlier tries.
     """
 
     best: Cell
@@ -40,6 +42,7 @@ class VariantChoice:
     means: Mapping[Cell, float]
     counts: Mapping[Cell, int]
     rivals: Rivals
+    narrowed: Sequence[RemovedValue] = ()
 
     @property
     def values(self) -> dict[str, Any]:
@@ -54,12 +57,12 @@ class VariantChoice:
     @property
     def kept(self) -> dict[str, Any]:
         """`values`, with the present value of each setting that had others before."""
-        return {name: value for removed in self.rivals.removed for name, value in removed.first.present} | self.values
+        return {name: value for removed in self.narrowed for name, value in removed.first.present} | self.values
 
     @property
     def ever_tried(self) -> dict[str, list[Any]]:
         """`tried`, with the settings and values that were removed from the sweep file."""
-        removed = [value.first for value in self.rivals.removed]
+        removed = [value.first for value in self.narrowed]
         return list_tried_values([*self.cells, *(values for cell in removed for values in (cell.values, cell.present))])
 
 
@@ -135,7 +138,9 @@ def _choose_cell(
     rivals = Rivals(measured[best], others, removed, scores, [measured[cell] for cell in behind], unfinished)
     ids = {cell: list(chain(*by_unit.values())) for cell, by_unit in measured.items() if by_unit}
     means = {cell: fmean(scores.by_run[run] for run in ids[cell]) for cell in ids}
-    return VariantChoice(best, cells, means, {cell: len(measured[cell]) for cell in ids}, rivals)
+    tried_ids = list_tried_ids(runs)
+    narrowed = [value for value in removed if any(trial["trial_id"] not in tried_ids for trial in value.trials)]
+    return VariantChoice(best, cells, means, {cell: len(measured[cell]) for cell in ids}, rivals, narrowed)
 
 
 def _has_values(cell: Cell, values: Mapping[str, Any]) -> bool:

@@ -45,6 +45,7 @@ from minrl.analysis.compare.result_table import (
     format_side,
 )
 from minrl.analysis.compare.run_usage import join_with_conjunction
+from minrl.analysis.compare.score_remarks import list_score_remarks
 from minrl.analysis.compare.unanswered import describe_unanswered
 from minrl.analysis.measures.headlines import is_higher_better
 from minrl.analysis.measures.named_evaluations import list_evaluation_columns
@@ -160,7 +161,7 @@ def describe_means(comparisons: Comparisons, answer: str = "") -> Brief:
         if comparisons.endpoints.resolve(endpoint) not in described
     ]
     notes = dict.fromkeys(note for column in evaluations for note in column.notes)
-    caveats = [*notes, *_list_unanswered(comparisons, [main, *evaluations], None)]
+    caveats = [*notes, *_explain_low_scores(comparisons, [main, *evaluations], None)]
     return Brief(answer, rows, [main, *side, *evaluations, *others], caveats=caveats)
 
 
@@ -216,7 +217,7 @@ def build_brief(
         for evaluation, column in evaluations.items()
     ]
     described += [describe_compared_column(comparisons, column, _choose_role(column.endpoint)) for column in others]
-    remarks += _list_unanswered(comparisons, described, against)
+    remarks += _explain_low_scores(comparisons, described, against)
     return Brief(
         describe_answer(columns, names_endpoint=is_detailed),
         rows=describe_rows(comparisons.runs, comparisons.variants, main[0].ranked),
@@ -464,9 +465,10 @@ def _explain_unclear_intervals(main: Sequence[EndpointColumn]) -> str | None:
     return f"Unclear although the interval excludes 0: {names}. After {cause}, p is {limit}{first.p:.2g}."
 
 
-def _list_unanswered(comparisons: Comparisons, columns: Sequence[ResultColumn], against: str | None) -> list[str]:
+def _explain_low_scores(comparisons: Comparisons, columns: Sequence[ResultColumn], against: str | None) -> list[str]:
     results = (column for column in columns if column.role in ("main", "evaluation"))
-    return list(filter(None, (describe_unanswered(comparisons, column, against) for column in results)))
+    unanswered = filter(None, (describe_unanswered(comparisons, column, against) for column in results))
+    return [*unanswered, *list_score_remarks(comparisons, columns)]
 
 
 def _explain_missing_token_tests(comparisons: Comparisons, main: EndpointColumn) -> Iterator[str]:

@@ -107,6 +107,7 @@ class Comparisons:
     endpoints: finds the endpoints of `runs` by their names.
     best: the best values of the axes in `list_best_axes`; None without such axes. `runs` has only their runs.
     choices: the same, but also without such axes if values were removed from a sweep file.
+    tries: the removed variants and the earlier versions of the whole study.
     """
 
     def __init__(
@@ -166,7 +167,7 @@ class Comparisons:
             self._open_all = cache(
                 partial(Comparisons, whole, all_variants, at, accept or warns, checks=False, choose_by=choose_by)
             )
-        self._tries = list_tries(pooled.all_variants or pooled)
+        self.tries = list_tries(pooled.all_variants or pooled)
         self.options = ComparisonOptions(unpaired, accept or any(source.accepts_differences for source in sources))
         self.unpaired = unpaired
         self.looks = get_planned_looks(sources)
@@ -307,7 +308,7 @@ class Comparisons:
             may_differ=self._may_differ,
             other_settings=self._other_settings,
             looks=self.looks,
-            tries=self._tries,
+            tries=self.tries,
         )
         return compare_runs(self._pool, question)
 

@@ -11,7 +11,7 @@ from minrl.analysis.compare.former_cells import Values, find_former_cells
 from minrl.analysis.compare.notes import ComparisonNote, NoteKind
 from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.compare.selection import RunIdsByPair
-from minrl.analysis.compare.tries import list_tries
+from minrl.analysis.compare.tries import list_tried_ids
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
 from minrl.analysis.runs.axis_rules import BEST
 from minrl.analysis.runs.replicates import BASE_SEED
@@ -116,7 +116,7 @@ def _list_other_lengths(pool: Runs, sides: Sequence[RunIdsByPair]) -> tuple[Valu
     An earlier version counts once, as a try.
     """
     former = find_former_cells(pool)
-    counted = {trial_id for tried in list_tries(pool) for trial_id in tried.trial_ids}
+    counted = list_tried_ids(pool)
     by_side = []
     for side in sides:
         units: dict[Values, set[tuple[int, int]]] = {}

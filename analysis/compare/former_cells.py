@@ -142,6 +142,11 @@ class TrialHistory:
         index, inputs = self._trials[trial_id]
         return self._cells[index][1], inputs
 
+    def list_planned(self, variant: str) -> list[tuple[CellSettings, str]]:
+        """`find_planned` for each cell of a variant."""
+        keys = dict.fromkeys(self._trials.values())
+        return [(self._cells[index][1], inputs) for index, inputs in keys if self._cells[index][0] == variant]
+
     def find_present_variant(self, name: str) -> str | None:
         """The variant that once had this name; None if it was removed."""
         variants = dict.fromkeys(variant for variant, _ in self._cells)
@@ -170,7 +175,7 @@ class TrialHistory:
                 is_like_run = (trial["inputs"], settings.length) == (inputs, own.length)
                 own_trial = self._find_trial_like(trial, own.values, settings.length)
                 results.append(FormerResult(trial, own_trial, is_like_run))
-            names = list_differences(settings, own)
+            names = _list_differences(settings, own)
             values, present = (tuple((name, side.values.get(name)) for name in names) for side in (settings, own))
             length = () if settings.length == own.length else settings.length
             yield FormerCell(values, present, length, None, results, is_choice, settings.chosen)
@@ -184,7 +189,7 @@ class TrialHistory:
     def _iter_relatives(self, variant: str, own: CellSettings) -> Iterator[tuple[TriedCell, CellSettings, bool]]:
         former_names = self._list_former_names(variant)
         for cell, settings in self.tried:
-            names = list_differences(settings, own)
+            names = _list_differences(settings, own)
             planned_in = {name for name, planned in self._cells if planned.values == settings.values}
             is_rate = all(map(is_learning_rate, names))
             if cell["variant"] in former_names:
@@ -234,5 +239,5 @@ def _read_settings(content: Mapping[str, Any], until: int | None = None) -> Cell
     return CellSettings(values, tuple(sorted(length.items())), not are_standard_settings(flat))
 
 
-def list_differences(first: CellSettings, second: CellSettings) -> list[str]:
+def _list_differences(first: CellSettings, second: CellSettings) -> list[str]:
     return sorted(name for name in {*first.values, *second.values} if first.values.get(name) != second.values.get(name))

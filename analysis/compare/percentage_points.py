@@ -10,6 +10,7 @@ from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE, Endpoint, get_en
 from minrl.analysis.measures.headlines import classify_metric, is_accuracy
 from minrl.analysis.measures.name_words import is_named_in_percent
 from minrl.analysis.measures.number_format import format_metric_value
+from minrl.core.values import format_rounded
 
 
 @dataclass(frozen=True)
@@ -54,7 +55,7 @@ class NumberFormat:
         points = value / self.point_size
         if abs(points) < 1e-9:  # a rounding error is no reason for "-0.0"
             points = 0.0
-        return f"{points:{sign}.{2 if 0.005 <= abs(points) < 0.05 else 1}f}"
+        return format_rounded(points, 2 if 0.005 <= abs(points) < 0.05 else 1, sign)
 
     def mean(self, value: float) -> str:
         """A variant's value: ``28.0%`` for an accuracy."""

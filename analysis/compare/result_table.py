@@ -17,7 +17,7 @@ from minrl.analysis.compare.difference import (
 from minrl.analysis.compare.percentage_points import NumberFormat, choose_number_format
 from minrl.analysis.compare.ranking import AdjustedDifference
 from minrl.analysis.runs import UNTRAINED_SUFFIX, Runs
-from minrl.analysis.runs.completeness import RunState
+from minrl.analysis.runs.completeness import RunState, name_run_state
 from minrl.core.values import pluralize
 from minrl.records.display_names import DisplayNames
 from minrl.records.plan import EMPTY_PLAN
@@ -209,12 +209,14 @@ def _count_trial_states(runs: Runs) -> dict[str, Counter[str]]:
     """The states of all planned trials, by variant. While trials are running, those without a run are waiting."""
     stopped = {trial["trial_id"] for trial in (runs.plan or EMPTY_PLAN).get("trials", ()) if "stop_reason" in trial}
     counts: dict[str, Counter[str]] = {}
-    for run_id, trial_id, variant, state in zip(
-        *map(runs.read_column, ("run_id", "trial_id", "variant", "state")), strict=True
+    for run_id, trial_id, variant, state, reason in zip(
+        *map(runs.read_column, ("run_id", "trial_id", "variant", "state", "finish_reason")), strict=True
     ):
         if not run_id.endswith(UNTRAINED_SUFFIX):
             is_stopped = trial_id in stopped and state in (RunState.interrupted, RunState.failed)
-            counts.setdefault(variant, Counter())[str(RunState.stopped if is_stopped else state)] += 1
+            counts.setdefault(variant, Counter())[
+                name_run_state(RunState.stopped if is_stopped else state, reason)
+            ] += 1
     waiting = PLANNED if any(RunState.running in states for states in counts.values()) else str(RunState.missing)
     for trial in runs.missing:
         counts.setdefault(str(trial["variant"]), Counter())[waiting] += 1

@@ -20,6 +20,7 @@ from minrl.analysis.runs.contents import name_setting_column
 from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.statistics.best_of import estimate_luck
 from minrl.analysis.statistics.means import ALPHA, MIN_UNITS, TIE_TOLERANCE, Array, as_float
+from minrl.records.tried import TriedTrial
 
 Unit = tuple[int, int]  # base model and seed
 RunsByUnit = Mapping[Unit, Sequence[str]]
@@ -82,10 +83,13 @@ class RemovedValue:
         return next(iter(self.cells.values()))[0]
 
     @property
+    def trials(self) -> list[TriedTrial]:
+        return [result.trial for cells in self.cells.values() for cell in cells for result in cell.results]
+
+    @property
     def has_diverged(self) -> bool:
         """Whether one of its trials has."""
-        results = (result for cells in self.cells.values() for cell in cells for result in cell.results)
-        return any(result.trial.get("diverged") for result in results)
+        return any(trial.get("diverged") for trial in self.trials)
 
     def measure_lead(self, run_id: str, scores: Scores) -> float:
         """The run's cell minus the removed one, after equal training; NaN if that is not known."""

@@ -34,6 +34,7 @@ class Try:
 
     name: its label at that time. variant: the present variant of which it is an earlier version; None if there is none.
     cells: the settings at which it ran. seeds: those with a result, each with the seed of its base model.
+    inputs: the hashes of its code and data.
     """
 
     name: str
@@ -41,6 +42,7 @@ class Try:
     cells: tuple[CellSettings, ...]
     seeds: frozenset[tuple[int, int]]
     trial_ids: frozenset[str]
+    inputs: frozenset[str]
 
 
 class CountedTries(NamedTuple):
@@ -70,13 +72,18 @@ def note_tries(tries: Sequence[Try], variants: Collection[str], names: DisplayNa
     parts += [name if count == 1 else f"{count} versions of {name}" for name, count in removed.items()]
     if parts:
         listed = join_with_conjunction(parts) if len(parts) <= _MAX_NAMED else join_truncated(parts, _MAX_NAMED)
-        yield ComparisonNote(NoteKind.tries, variants, listed, "p is corrected for earlier tries")
+        yield ComparisonNote(NoteKind.tries, variants, listed, "earlier tries, for which p is corrected")
 
 
 def list_tries(runs: Runs) -> Sequence[Try]:
     """All former rows of the sweeps of these runs, oldest first."""
     history = read_trial_history(runs)
     return [] if history is None else runs.cached(Try, lambda: list(_iter_tries(runs, history)))
+
+
+def list_tried_ids(runs: Runs) -> set[str]:
+    """The ids of the trials of all tries."""
+    return {trial_id for tried in list_tries(runs) for trial_id in tried.trial_ids}
 
 
 class _Result(NamedTuple):
@@ -118,7 +125,9 @@ def _iter_tries(runs: Runs, history: TrialHistory) -> Iterator[Try]:
             counted.append(version)
             cells = {repr(result.settings): result.settings for result in version.values()}
             trial_ids = frozenset(result.trial["trial_id"] for result in version.values())
-            yield Try(name, variant, tuple(cells.values()), frozenset(result.seeds for result in seen), trial_ids)
+            inputs = frozenset(result.trial["inputs"] for result in version.values())
+            seeds = frozenset(result.seeds for result in seen)
+            yield Try(name, variant, tuple(cells.values()), seeds, trial_ids, inputs)
 
 
 def _group_versions(history: TrialHistory) -> list[tuple[str, _Version]]:

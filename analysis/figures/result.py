@@ -74,7 +74,7 @@ def result_skip_reason(runs: Runs) -> str | None:
 def draw_result_figure(runs: Runs, against: str | None = None) -> Drawing:
     """The main endpoint, and below it each benchmark. against: the baseline, by default `choose_baseline`."""
     comparisons = Comparisons([runs], checks=False)
-    content = build_result_figure_data(comparisons, choose_baseline(runs, against))
+    content = build_result_figure_data(comparisons, choose_baseline(runs, against), for_paper=True)
     shown, score_note = _prepare_panels(content, comparisons)
     notes = [note.capitalized for note in content.notes]
     text = build_caption(runs, content.key, score_note, *notes, band=False, paired=True, unfinished=not notes)

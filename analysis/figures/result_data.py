@@ -31,6 +31,7 @@ from minrl.analysis.figures.style import (
     find_requested_position,
     parse_axis_label,
 )
+from minrl.analysis.measures.benchmark_parts import are_parts_of_one_benchmark
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.end_scores import END_SCORE_ALIASES, FINAL_EVAL_ENDPOINTS
 from minrl.analysis.measures.headlines import (
@@ -38,6 +39,7 @@ from minrl.analysis.measures.headlines import (
     choose_primary_endpoints,
     choose_table_endpoints,
 )
+from minrl.analysis.measures.named_evaluations import list_evaluation_columns
 from minrl.analysis.measures.statuses import (
     FAILED_STATUSES,
     CompletionStatus,
@@ -133,12 +135,19 @@ class ResultFigureData:
     notes: tuple[ComparisonNote, ...]
 
 
-def build_result_figure_data(comparisons: Comparisons, against: str) -> ResultFigureData:
-    """The result at equal steps, with the variant `against` as the baseline."""
+def build_result_figure_data(comparisons: Comparisons, against: str, for_paper: bool = False) -> ResultFigureData:
+    """The result at equal steps, with the variant `against` as the baseline.
+
+    for_paper: the further panels are the benchmarks of the paper's table, instead of the planned held-out sets.
+    """
     runs = comparisons.runs
     names = get_variant_display_names(comparisons.variants)
     is_compared = len(names) > 1 and not has_tuning_runs(runs)
     by_endpoint = _rank_variants_by_endpoint(comparisons, against, is_compared)
+    titles = {}
+    if for_paper and by_endpoint:
+        by_endpoint = _use_benchmarks_of_table(comparisons, against, by_endpoint, is_compared)
+        titles = {evaluation.endpoint: evaluation.name for evaluation in list_evaluation_columns(runs)}
     panels = []
     for endpoint, ranked in by_endpoint.items():
         measured = comparisons.endpoints.define(endpoint)
@@ -149,7 +158,7 @@ def build_result_figure_data(comparisons: Comparisons, against: str) -> ResultFi
         )
         title = measured.words if endpoint in (*END_SCORE_ALIASES, *FINAL_EVAL_ENDPOINTS) else measured.label
         numbers = choose_endpoint_format(comparisons, endpoint)
-        panels.append(ResultPanel(endpoint, title, numbers, tuple(rows)))
+        panels.append(ResultPanel(endpoint, titles.get(endpoint, title), numbers, tuple(rows)))
     if panels:
         order = {row.label: (find_requested_position(row.label), index) for index, row in enumerate(panels[0].rows)}
         panels = [replace(panel, rows=tuple(sorted(panel.rows, key=lambda row: order[row.label]))) for panel in panels]
@@ -196,6 +205,26 @@ def _rank_variants_by_endpoint(
         return main
     # The main endpoints stay first and keep their values.
     return main | rank_variants_by_endpoint(comparisons, against, sets) | main
+
+
+def _use_benchmarks_of_table(
+    comparisons: Comparisons, against: str, by_endpoint: Mapping[str, list[AdjustedDifference]], is_compared: bool
+) -> dict[str, list[AdjustedDifference]]:
+    """Adds the named evaluations. The parts of one benchmark and a second mean go, unless they are the main result."""
+    runs, sets = comparisons.runs, comparisons.endpoints.benchmarks
+
+    def rank(endpoints: Sequence[str]) -> dict[str, list[AdjustedDifference]]:
+        if is_compared:
+            return rank_variants_by_endpoint(comparisons, against, endpoints)
+        return {endpoint: [] for endpoint in endpoints}
+
+    main, planned = next(iter(by_endpoint)), [*sets.values(), BENCHMARK_MEAN]
+    shown = {name: ranked for name, ranked in by_endpoint.items() if name == main or name not in planned}
+    if sets and not are_parts_of_one_benchmark(runs, sets):
+        shown |= {name: ranked for name, ranked in rank(planned).items() if name not in (main, BENCHMARK_MEAN)}
+    for evaluation in list_evaluation_columns(runs):
+        shown = shown | rank([evaluation.endpoint]) | shown
+    return shown
 
 
 def _build_ranked_rows(

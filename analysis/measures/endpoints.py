@@ -52,6 +52,7 @@ KEY_PATTERNS = (
     WRONG_LENGTH,
     keys.PERF_GENERATED_TOKENS,
     keys.BATCH_EMPTY_UPDATES,
+    *keys.WEIGHT_SUMS,
     f"{HELD_OUT_PREFIX}*",
     f"{PASS_PREFIX}*",
     f"{FINAL_PREFIX}*",

@@ -3,6 +3,8 @@
 from collections.abc import Iterable
 from math import isfinite, isnan
 
+from minrl.core.values import format_rounded
+
 TINY_SCALE = 0.001  # smaller values are written with an exponent
 LARGE_SCALE = 10.0  # percentages and lengths need fewer decimals than shares
 
@@ -36,4 +38,4 @@ def format_metric_value(value: float, scale: float, digits: int = 4, sign: str =
 
 def format_share_in_points(share: float) -> str:
     """``39.8`` for 0.398; a dash for NaN."""
-    return "-" if isnan(share) else f"{100 * share:.1f}"
+    return "-" if isnan(share) else format_rounded(100 * share, 1)

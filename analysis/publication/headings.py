@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from minrl.analysis.compare.result_table import ResultColumn
 from minrl.analysis.compare.run_usage import join_with_conjunction
+from minrl.analysis.measures.benchmark_parts import HELD_OUT_DATA
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, is_mean_of_sets
 from minrl.analysis.measures.endpoints import Endpoint
 from minrl.analysis.measures.outcomes import is_averaged_weights_key
@@ -12,7 +13,6 @@ from minrl.analysis.publication.results import (
     PublicationResults,
     format_as_sentence,
 )
-from minrl.analysis.publication.settings_table import HELD_OUT_DATA
 from minrl.core import keys
 from minrl.records.display_names import HELD_OUT
 

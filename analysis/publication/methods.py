@@ -40,6 +40,7 @@ from minrl.analysis.publication.settings_table import (
     lower_title,
     name_setting_in_words,
 )
+from minrl.analysis.publication.tried_variants import describe_tries
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.replicates import BASE_SEED, format_seed_ranges, has_base_model_per_seed, list_base_seeds
 from minrl.analysis.runs.resolved_sources import list_stored_import_warnings
@@ -84,6 +85,7 @@ def build_methods_paragraph(results: PublicationResults) -> str:
         _describe_statistical_tests,
         _describe_tuning,
         _describe_best_values,
+        describe_tries,
         _describe_failed_runs,
         _describe_caveats,
         _describe_unrecorded_details,
@@ -411,7 +413,7 @@ def _describe_best_values(results: PublicationResults) -> Iterator[str]:
     for variant, choice in _list_searched_variants(results).items():
         tried = {name: values for name, values in choice.ever_tried.items() if len(values) > 1}
         reported = "the best value"
-        if choice.rivals.removed:  # the user has chosen
+        if choice.narrowed:  # the user has chosen
             reported = " and ".join(
                 f"{name_setting_in_words(key)} = {format_setting_value(choice.kept.get(key))}" for key in tried
             )
@@ -435,7 +437,7 @@ def _list_searched_variants(results: PublicationResults) -> dict[str, VariantCho
     """The compared variants that were trained at several values, also in earlier versions of their sweep file."""
     best = results.comparisons.choices
     choices = best.by_variant.items() if best else ()
-    return {variant: choice for variant, choice in choices if len(choice.cells) > 1 or choice.rivals.removed}
+    return {variant: choice for variant, choice in choices if len(choice.cells) > 1 or choice.narrowed}
 
 
 def _format_search_space(over: Mapping[str, Sequence[Any]]) -> str:
@@ -555,7 +557,7 @@ def _describe_unrecorded_details(results: PublicationResults) -> Iterator[str]:
         scope = f" for {results.join_variants(others['variant'])}" if len(others) and len(standard_runs) else ""
         yield f"Not recorded by minrl{scope}: {join_with_conjunction(missing)}."
     tuned = {variant for _, part in _list_tuning_records(results) for variant in part["variant"]}
-    tuned.update(_list_searched_variants(results))
+    tuned.update(_list_searched_variants(results), (tried.variant for tried in results.comparisons.tries))
     if untuned := set(table["variant"]) - tuned:
-        scope = f" for {results.join_variants(untuned)}" if tuned else ""
+        scope = f" for {results.join_variants(untuned)}" if tuned - {None} else ""
         yield f"No tuning of hyperparameters is recorded{scope}."

@@ -296,7 +296,7 @@ def _describe_caveats(results: PublicationResults) -> Iterator[str]:
 def _is_about_search(results: PublicationResults, note: ComparisonNote) -> bool:
     """The methods have these notes, and `_describe_best_values` sums them up. A baseline file's own note stays."""
     best, stored = results.comparisons.choices, results.comparisons.runs.declared.luck
-    is_choice = note.kind in (NoteKind.best_values, NoteKind.edge) and not set(note.variants) <= stored.keys()
+    is_choice = note.kind is NoteKind.best_values and not set(note.variants) <= stored.keys()
     return is_choice and best is not None and bool(best.axes)
 
 

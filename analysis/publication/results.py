@@ -16,11 +16,10 @@ from minrl.analysis.compare.result_columns import (
 )
 from minrl.analysis.compare.result_table import ResultColumn
 from minrl.analysis.compare.run_usage import join_with_conjunction
-from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_untrained_variant, is_mean_of_sets
-from minrl.analysis.measures.headlines import choose_primary_endpoints
+from minrl.analysis.measures.benchmark_parts import are_parts_of_one_benchmark
+from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN, find_untrained_variant
 from minrl.analysis.measures.named_evaluations import EvaluationColumn
 from minrl.analysis.measures.x_axis import XAxis
-from minrl.analysis.publication.settings_table import HELD_OUT_DATA
 from minrl.analysis.runs.frames import format_setting_value
 from minrl.analysis.runs.slices import find_averaged_axes
 from minrl.analysis.runs.untrained import UNTRAINED_VARIANT, has_untrained
@@ -39,8 +38,6 @@ PUBLISHED_SPELLINGS = {
     "olympiad_bench": "OlympiadBench",
     "svamp": "SVAMP",
 }
-_TOY_PARTS = {"within_reach", "out_of_reach"}  # the held-out sets of the task arithmetic
-_GROUP_BY = "task.params.group_by"
 
 
 @dataclass(frozen=True)
@@ -148,12 +145,7 @@ class PublicationResults:
     @cached_property
     def has_parts(self) -> bool:
         """Whether the held-out sets only divide one benchmark, whose score over all problems is the main result."""
-        runs, sets = self.comparisons.runs, self.comparisons.endpoints.benchmarks
-        if not sets or is_mean_of_sets(runs) or BENCHMARK_MEAN in choose_primary_endpoints(runs):
-            return False
-        settings = [str(key) for key in runs.runs if runs.runs[key].notna().any()]
-        num_files = sum(key.startswith(HELD_OUT_DATA) for key in settings)
-        return sets.keys() <= _TOY_PARTS or (_GROUP_BY in settings and num_files < 2)
+        return are_parts_of_one_benchmark(self.comparisons.runs, self.comparisons.endpoints.benchmarks)
 
     def name_variant(self, variant: str) -> str:
         """Its display name. The model before training has one by default."""
@@ -193,8 +185,11 @@ class PublicationResults:
 
 
 def list_notes_without_advice(difference: PairedDifference) -> Iterator[ComparisonNote]:
-    """The notes that are not about single runs. A paper has the reason for a missing test, but not its remedy."""
-    for note in exclude_note_kinds(difference.notes, *RUN_NOTE_KINDS):
+    """The notes that are not about single runs. A paper has the reason for a missing test, but not its remedy.
+
+    It has the tried values, but not the advice to try further ones.
+    """
+    for note in exclude_note_kinds(difference.notes, *RUN_NOTE_KINDS, NoteKind.edge):
         if note.kind is NoteKind.not_tested and difference.failure:
             yield ComparisonNote(note.kind, note.variants, difference.failure.reason, note.label)
         else:

@@ -1,12 +1,14 @@
 """Tabulates the settings with which the compared trials have trained, from what each of them has recorded.
 
-`_DESCRIPTIONS` has what every paper needs. Any other setting gets a row if the variants differ in it.
+`_DESCRIPTIONS` has what every paper needs. Any other setting gets a row if the variants differ in it, or if the sweep
+file sets it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import chain
 from math import inf, isclose, isfinite
 from pathlib import PurePath
 from typing import Any, NamedTuple
@@ -14,6 +16,7 @@ from typing import Any, NamedTuple
 import pandas as pd
 
 from minrl.analysis.compare.run_usage import join_with_conjunction
+from minrl.analysis.measures.benchmark_parts import HELD_OUT_DATA
 from minrl.analysis.measures.cumulative_cost import pivot_metric_by_step
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import is_studied_setting
@@ -29,7 +32,6 @@ from minrl.records.plan import EMPTY_PLAN
 Settings = Mapping[str, Any]  # those of one run, without the ones that it has not set
 _UNSET = "none"
 _CLIP_RANGE, _LEARNING_RATE = "Clip range", "Learning rate"
-HELD_OUT_DATA = "task.params.eval."
 LR, LR_SCALE = "optim.lr", "optim.lr_scale"
 _AGGREGATIONS: dict[str, str] = {
     LossAggMode.token_mean: "averaged over all tokens",
@@ -90,7 +92,11 @@ def list_standard_settings(runs: Runs, table: pd.DataFrame) -> list[SettingRow]:
         stated = (rows[description.name] for description in _DESCRIPTIONS if description.covers(key))
         if not any(_tells_apart(other, row) for other in stated):
             rows[key] = row
-    return [row for row in rows.values() if set(row.by_variant.values()) - {_UNSET}]
+    rows = {key: row for key, row in rows.items() if set(row.by_variant.values()) - {_UNSET}}
+    for key in _list_keys_of_file(runs, table):
+        if not any(description.name in rows for description in _DESCRIPTIONS if description.covers(key)):
+            rows.setdefault(key, _build_row(_read(_TITLES.get(key, key), key), by_run))
+    return list(rows.values())
 
 
 def list_program_settings(table: pd.DataFrame) -> list[SettingRow]:
@@ -146,6 +152,22 @@ def _list_differing_keys(runs: Runs, table: pd.DataFrame, by_run: Sequence[Setti
     return (key for key in differing if is_studied_setting(runs, key))
 
 
+def _list_keys_of_file(runs: Runs, table: pd.DataFrame) -> Iterator[str]:
+    """The settings of training that the sweep files set for these runs, also to null or to their default."""
+    variants, columns = set(table["variant"]), list(map(str, table))
+    for plan in (part.plan or EMPTY_PLAN for part in runs.pooled_from or (runs,)):
+        own = [overrides for variant, overrides in plan.get("variants", {}).items() if variant in variants]
+        assignments = (
+            text.lstrip("+~").partition("=") for text in chain(plan.get("overrides", ()) if own else (), *own)
+        )
+        given = {name: value for name, _, value in assignments} | dict.fromkeys(runs.axes if own else (), "")
+        for name, value in given.items():
+            parts = [column for column in columns if column == name or column.startswith(f"{name}.")]
+            is_training = "." in name and is_standard_setting(name) and not name.startswith("evaluation.")
+            if is_training:
+                yield from (key for key in parts or [name] * (value == "null") if is_studied_setting(runs, key))
+
+
 def _build_row(description: _Description, by_run: Sequence[Settings]) -> SettingRow:
     """A variant with runs at several values gets ``4 or 8``."""
     texts: dict[str, dict[str, None]] = {}
@@ -162,7 +184,9 @@ def _tells_apart(row: SettingRow, other: SettingRow) -> bool:
 
 def _read(name: str, *settings: str) -> _Description:
     """The row with the first of these settings that a run has."""
-    return _Description(name, settings, lambda run: next((_format(run[key]) for key in settings if key in run), ""))
+    return _Description(
+        name, settings, lambda run: next((format_stated_value(run[key]) for key in settings if key in run), "")
+    )
 
 
 def _read_choice(name: str, key: str) -> _Description:
@@ -170,7 +194,7 @@ def _read_choice(name: str, key: str) -> _Description:
     return _Description(name, (key,), lambda run: str(run.get(key, "")).replace("_", " "))
 
 
-def _format(value: object) -> str:
+def format_stated_value(value: object) -> str:
     """A value in words. It has no absolute path, which would name the author's machine."""
     if isinstance(value, bool):
         return "yes" if value else "no"
@@ -183,8 +207,12 @@ def _describe_function(name: str, key: str) -> _Description:
     prefix = f"{key}_params."
 
     def describe(settings: Settings) -> str:
-        given = [f"{own.removeprefix(prefix)} = {_format(settings[own])}" for own in settings if own.startswith(prefix)]
-        parts = (_format(settings.get(key, "")), join_with_conjunction(given))
+        given = [
+            f"{own.removeprefix(prefix)} = {format_stated_value(settings[own])}"
+            for own in settings
+            if own.startswith(prefix)
+        ]
+        parts = (format_stated_value(settings.get(key, "")), join_with_conjunction(given))
         return " with ".join(filter(None, parts))
 
     return _Description(name, (key, prefix), describe)
@@ -199,7 +227,7 @@ def _describe_lora(settings: Settings) -> str:
 
 def _describe_held_out_data(settings: Settings) -> str:
     files = {key.removeprefix(HELD_OUT_DATA): file for key, file in settings.items() if key.startswith(HELD_OUT_DATA)}
-    return ", ".join(f"{name} ({_format(file)})" for name, file in files.items())
+    return ", ".join(f"{name} ({format_stated_value(file)})" for name, file in files.items())
 
 
 def _describe_learning_rate(settings: Settings) -> str:

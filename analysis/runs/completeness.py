@@ -38,6 +38,12 @@ class RunState(StrEnum):
     done = "done"
 
 
+def name_run_state(state: str, reason: str | None) -> str:
+    """The state as users read it. A trial that only lacks an evaluation is not called interrupted."""
+    is_waiting = state == RunState.interrupted and reason in (TO_EVALUATE, EVALUATION_FAILED)
+    return str(reason if is_waiting else state)
+
+
 def get_trial_states(runs: Runs) -> pd.DataFrame:
     """One row per planned trial in the plan's order, then trials that are not in the plan.
 

@@ -15,13 +15,15 @@ from minrl.analysis.measures.endpoints import choose_runs_measure
 from minrl.analysis.measures.outcomes import find_held_out_keys
 from minrl.analysis.measures.run_scores import measure_run_scores
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.completeness import get_trial_states
+from minrl.analysis.runs.completeness import get_trial_states, name_run_state
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.run_score import Measure
+from minrl.dashboards.documents.cell_names import mark_cells, sort_cells
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.records.cached_folders import list_unfinished_folders
-from minrl.records.plan import EMPTY_PLAN, read_plan
+from minrl.records.display_names import read_display_names
+from minrl.records.plan import EMPTY_PLAN, read_intact_plan, read_plan
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, list_sweep_names, read_ledger
 from minrl.sweeps.progress.history import format_utc_time
 from minrl.sweeps.progress.logged_warnings import find_run_warnings
@@ -39,13 +41,15 @@ def board(session: DashboardSession) -> dict[str, Any]:
 
     That of a runs folder also has waiting: why its planned trials do not start.
 
-    Each row has a point, and a cell for each seed, which is None if this trial is not planned. A cell has standing,
+    Each row has point, name, and a cell for each seed, which is None if this trial is not planned. A cell has standing,
     step, steps, accuracy (`TrialRow.read_newest_result`), is_score (whether that is the result of a finished trial),
     seconds_left, doing, reason and alarms. problem: why there are no metrics yet.
     """
-    problem, sources = None, dict[str, Runs]()
+    problem, sources, marks = None, dict[str, Runs](), dict[str, str]()
     try:
-        sources = {runs.sweep: runs for runs in session.get_snapshot().sources}
+        snapshot = session.get_snapshot()
+        sources = {runs.sweep: runs for runs in snapshot.sources}
+        marks = mark_cells(snapshot)
     except ConfigError as error:
         problem = str(error)
     names = list_sweep_names(session.runs_dir)
@@ -59,6 +63,11 @@ def board(session: DashboardSession) -> dict[str, Any]:
     ]
     if not boards and problem is not None:
         raise ConfigError(problem)
+    for sweep in boards:
+        runs = sources.get(sweep["name"])
+        shown = runs.display_names if runs else read_display_names(read_intact_plan(session.runs_dir / sweep["name"]))
+        for row in sweep["rows"]:
+            row["name"] = shown.name_variant(row["point"]) + marks.get(row["point"], "")
     return {"sweeps": boards, "problem": problem}
 
 
@@ -95,12 +104,12 @@ def _build_trial_cell(
     row: TrialRow, measure: Measure, session: DashboardSession, trial_alarms: Sequence[str]
 ) -> TrialCell:
     running = row.state is TrialState.running
-    reason = row.reason or (INTERRUPTED_REASON if row.state is TrialState.interrupted else None)
+    reason = row.reason or (INTERRUPTED_REASON if row.state_name == TrialState.interrupted else None)
     # For example the path of a corrupted file: exported pages are shared, and must not contain local paths.
     if reason is not None:
         reason = reason.replace(f"{session.runs_dir}{os.sep}", "")
     return {
-        "standing": str(row.state),
+        "standing": row.state_name,
         "step": row.step,
         "steps": row.steps,
         "accuracy": row.read_newest_result(measure),
@@ -129,7 +138,7 @@ def _build_board_from_runs(runs: Runs) -> dict[str, Any]:
     for row in get_trial_states(runs).to_dict("records"):
         value = accuracy.get(row["trial_id"])
         cell = {
-            "standing": row["standing"],
+            "standing": name_run_state(row["standing"], _nan_to_none(row["reason"])),
             "step": row["step"],
             "steps": _nan_to_none(row["steps"]),
             "doing": None,
@@ -156,7 +165,7 @@ def _arrange_cells_by_seed(cells: Sequence[tuple[str, int, TrialCell]]) -> dict[
         rows.setdefault(label, {})[seed] = cell
     return {
         "seeds": seeds,
-        "rows": [{"point": label, "cells": [row.get(seed) for seed in seeds]} for label, row in rows.items()],
+        "rows": [{"point": label, "cells": [rows[label].get(seed) for seed in seeds]} for label in sort_cells(rows)],
     }
 
 

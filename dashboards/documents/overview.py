@@ -2,8 +2,8 @@
 
 import json
 import os
-from collections.abc import Collection
-from dataclasses import asdict
+from collections.abc import Collection, Mapping
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -11,13 +11,14 @@ from minrl.analysis.claims.claims_file import CLAIMS_FILE, find_claims_file
 from minrl.analysis.figures.appearance import use_display_names
 from minrl.analysis.figures.caption import build_caption, describe_best_values
 from minrl.analysis.figures.findings import describe_too_few_runs
-from minrl.analysis.figures.style import assign_series_styles
+from minrl.analysis.figures.style import DASHES, SeriesStyle, assign_series_styles, parse_variant_name
 from minrl.analysis.measures.outcomes import has_single_runs
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.setups import describe_run_setup
 from minrl.analysis.runs.source import parse_archive_source
 from minrl.core.addresses import default_tracking_uri, redact_credentials
+from minrl.dashboards.documents.cell_names import BEST, mark_cells, sort_cells
 from minrl.dashboards.documents.figure import list_applicable_figures
 from minrl.dashboards.documents.panels import build_health_sections, build_metric_sections
 from minrl.dashboards.documents.session import DashboardSession, RunsSnapshot
@@ -55,7 +56,7 @@ def overview(session: DashboardSession) -> dict[str, Any]:
     with_spikes = {panel["metric"] for section in health_sections for panel in section["panels"]}
     noisy = {panel["metric"] for section in panels for panel in section if not panel["markers"]} - with_spikes
     with use_display_names(runs.display_names):
-        styles = assign_series_styles(runs.points)
+        styles = _put_best_values_first(assign_series_styles(runs.points), mark_cells(snapshot))
     return {
         "title": session.title,
         "names": {variant: runs.display_names.name_variant(variant) for variant in runs.variants},
@@ -91,6 +92,21 @@ def overview(session: DashboardSession) -> dict[str, Any]:
         "single": has_single_runs(runs),
         "without": [*snapshot.empty_views, *_list_empty_views(snapshot)],
     }
+
+
+def _put_best_values_first(styles: Mapping[str, SeriesStyle], marks: Mapping[str, str]) -> dict[str, SeriesStyle]:
+    """Views start with the first cell. A best value also gets the first dash of its variant, which is solid."""
+    marked = {}
+    for variant in dict.fromkeys(map(parse_variant_name, styles)):
+        cells = [cell for cell in styles if parse_variant_name(cell) == variant]
+        if any(cell in marks for cell in cells):
+            looks = sorted((styles[cell] for cell in cells), key=lambda style: DASHES.index(style.dash))
+            cells = sorted(sort_cells(cells), key=lambda cell: marks.get(cell) != BEST)
+        else:
+            looks = [styles[cell] for cell in cells]
+        for cell, look in zip(cells, looks, strict=True):
+            marked[cell] = replace(look, name=styles[cell].name + marks.get(cell, ""))
+    return marked
 
 
 def _choose_smoothing_windows(runs: Runs, metrics: Collection[str]) -> dict[str, int]:

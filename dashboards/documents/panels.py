@@ -154,4 +154,6 @@ def _panel_to_dict(panel: MetricPanel) -> dict[str, Any]:
         "percent": get_endpoint(METRIC_PREFIX + panel.key).is_share,  # the page multiplies its curves by 100
         "markers": panel.markers,
         "zero": panel.range_mode == "tozero",
+        # The sums share a range. Otherwise the tiny weights of a KL loss would fill their panels.
+        **({"range_of": keys.WEIGHT_SUMS} if panel.key in keys.WEIGHT_SUMS else {}),
     }

@@ -10,6 +10,7 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.measures.endpoints import choose_runs_measure
+from minrl.analysis.measures.named_evaluations import list_evaluation_columns
 from minrl.analysis.runs.frames import format_grid_cells
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.samples import GROUPS_FOLDER, SAMPLES_FOLDER, list_response_folders
@@ -35,6 +36,7 @@ def samples(
     """Recorded responses at one step, for one seed: of the held-out curve, or of another `source`.
 
     sources: the others that have responses: "training", and each evaluation after training, as "benchmark:svamp".
+    names: their display names. settings: those in which a benchmark differs from the trials, such as its grader.
     steps, seeds: all that were recorded. step, seed: the shown ones; by default the last step and the first seed.
     measure: "accuracy", or "score" if verdicts mean nothing.
     heldout: the number of problems in an evaluation, of which only some are recorded; None if unknown.
@@ -73,12 +75,21 @@ def samples(
         "seed": selected_seed,
         "source": source,
         "sources": [name for name in folders if any(_list_recorded_steps(snapshot, folders[name], selected_seed))],
+        "names": {
+            name: snapshot.runs.display_names.name_benchmark(name.removeprefix(BENCHMARK_PREFIX)) for name in folders
+        },
+        "settings": _list_benchmark_settings(snapshot, source),
         "measure": "accuracy" if choose_runs_measure(snapshot.runs).is_share else "score",
         "heldout": None if pd.isna(heldout) else int(heldout),
         "problems": _group_responses_by_problem(
             snapshot, folder, selected_seed, "last" if is_after_training else selected_step, steps[0]
         ),
     }
+
+
+def _list_benchmark_settings(snapshot: RunsSnapshot, source: str | None) -> Sequence[str]:
+    columns = list_evaluation_columns(snapshot.runs)
+    return next((each.settings for each in columns if BENCHMARK_PREFIX + each.label.partition("/")[0] == source), ())
 
 
 def _list_source_folders(snapshot: RunsSnapshot) -> dict[str, str]:

@@ -7,6 +7,7 @@ from typing import Any
 
 from minrl.analysis.compare.notes import NoteKind
 from minrl.analysis.compare.result_table import ResultCell, ResultColumn
+from minrl.analysis.figures.appearance import use_display_names
 from minrl.analysis.figures.differences import DEFAULT_BASELINE
 from minrl.analysis.figures.result_data import ResultPanel, build_result_figure_data
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
@@ -39,7 +40,8 @@ def summary(session: DashboardSession) -> dict[str, Any]:
 @lru_cache(maxsize=1)
 def _describe_snapshot(snapshot: RunsSnapshot) -> dict[str, Any]:
     result, comparisons = snapshot.result, snapshot.result_comparisons
-    figure = build_result_figure_data(comparisons, snapshot.result_baseline)
+    with use_display_names(comparisons.runs.display_names):
+        figure = build_result_figure_data(comparisons, snapshot.result_baseline)
     columns = {column.endpoint: column for column in result.columns}
     pictures = [
         _describe_picture(panel.convert_to_percent(), columns.get(panel.endpoint))
@@ -115,8 +117,9 @@ def _describe_other_lengths(runs: Runs, baseline: str) -> dict[str, str]:
         return {}
     by_variant = runs.runs.groupby("variant", observed=True)["trainer.steps"].max().dropna()
     steps = {str(variant): int(count) for variant, count in by_variant.items()}
+    name = runs.display_names.name_variant(baseline)
     return {
-        variant: f"Trained for {pluralize(count, 'step')}, and {baseline} for {steps[baseline]}"
+        variant: f"Trained for {pluralize(count, 'step')}, and {name} for {steps[baseline]}"
         for variant, count in steps.items()
         if count != steps.get(baseline, count)
     }
@@ -136,11 +139,13 @@ def _list_warnings(snapshot: RunsSnapshot) -> Iterator[str]:
     planned = [str(trial["variant"]) for trial in (runs.plan or EMPTY_PLAN).get("trials", ())]
     usual_baseline = DEFAULT_BASELINE if DEFAULT_BASELINE in planned else next(iter(planned), None)
     if usual_baseline is not None and usual_baseline not in set(runs.runs["variant"]) and not runs.baseline:
-        yield f"The baseline {usual_baseline} has no run yet. Until it has one, {snapshot.baseline} stands in for it."
+        usual, present = runs.display_names.name_variants([usual_baseline, snapshot.baseline])
+        yield f"The baseline {usual} has no run yet. Until it has one, {present} stands in for it."
     warnings_by_run = find_run_warnings(runs)
     trials = runs.runs[["run_id", "point", "seed"]].itertuples(index=False)
     trials_by_warning = group_trials_by_warning(
-        (f"{grid_cell}, seed {seed}", warnings_by_run.get(run_id, ())) for run_id, grid_cell, seed in trials
+        (f"{runs.display_names.name_variant(grid_cell)}, seed {seed}", warnings_by_run.get(run_id, ()))
+        for run_id, grid_cell, seed in trials
     )
     yield from (f"{names}: {warning}." for warning, names in trials_by_warning.items())
     if mismatch := find_config_mismatch(runs, list_varied_settings(snapshot.sources)):

@@ -61,8 +61,9 @@ export function number(value, digits = 3) {
 /** A share in percent. It rounds ties to the even digit, as the terminal does: 0.0625 is "6.2%". */
 export function percent(share) {
   if (share === null || share === undefined) return "–";
-  const value = 100 * share;
-  return `${number(value % 1 === 0.25 ? value - 0.05 : value, 1)}%`;
+  const tenths = Number((1000 * share).toFixed(8)); // without the error of binary fractions
+  const isTie = Math.abs(tenths % 1) === 0.5;
+  return `${number((isTie ? 2 * Math.round(tenths / 2) : Math.round(tenths)) / 10, 1)}%`;
 }
 
 /** A run's result: an accuracy in percent, or a score as it is. `measure` is "accuracy" or "score". */
@@ -71,7 +72,6 @@ export function formatResult(value, measure) {
   return number(value, Math.abs(value) >= 10 ? 2 : 3);
 }
 
-/** A p-value with two digits. */
 /** ``1:05`` for 65 seconds, ``2:03:00`` for hours. */
 export function duration(seconds) {
   const all = Math.max(0, Math.round(seconds));

@@ -120,6 +120,14 @@ function python(study, { metric, x, window, against }, percent) {
   return ["import minrl", `study = ${study}`, `curves = study.curves(${options.filter(Boolean).join(", ")})`, ...scaling, "print(curves.to_string())", ""].join("\n");
 }
 
+/** The top of a range that several metrics share, for the shown variants. */
+async function largestMean(metrics, asked, points, overview) {
+  const logged = metrics.filter((metric) => overview.others.includes(metric));
+  const documents = await Promise.all(logged.map((metric) => get("curves", { ...asked, metric })));
+  const means = documents.flatMap(({ lines }) => lines.filter((line) => points.has(line.point)).flatMap((line) => line.mean));
+  return means.reduce((most, mean) => Math.max(most, mean ?? 0), 0);
+}
+
 async function drawPanel(place, panel, points, overview, { x, window, runs, log, height, against }) {
   const paired = against !== undefined;
   const name = paired ? "differences" : "curves";
@@ -135,6 +143,7 @@ async function drawPanel(place, panel, points, overview, { x, window, runs, log,
   if (place.shown?.every((each, at) => each === shown[at])) return; // a setting of another panel has changed
   const along = overview.x.find((axis) => axis.id === (asked.x ?? "step")).label;
   const bounds = (panel.percent || panel.unit.startsWith("share")) && !log ? { autorangeoptions: panel.percent ? PERCENTS : SHARES } : {};
+  if (panel.range_of && !paired && !log) bounds.autorangeoptions = { include: [0, await largestMean(panel.range_of, asked, points, overview)] };
   const layout = {
     ...(height ? { height } : {}),
     uirevision: [along, log, against].join(), // keeps the zoom when points are added, but not on other axes

@@ -18,9 +18,10 @@ from minrl.dashboards.mlflow_app import make_mlflow_app, read_index_page
 from minrl.dashboards.mlflow_start import add_start_page
 from minrl.dashboards.serving import listen_on_free_port, serve_with_token
 from minrl.records.plan import EMPTY_PLAN, read_intact_plan, read_sweep_id
+from minrl.records.search import select_needed_trials
 from minrl.records.tracking.parent import update_moved_run_pages
 from minrl.records.tracking.store import explain_store_errors, prepare_mlflow_store, store_error_types
-from minrl.records.tracking.view import RUNS_PER_PAGE, SweepPage, list_planned_cells, prepare_sweep_page
+from minrl.records.tracking.view import RUNS_PER_PAGE, SweepPage, list_planned_cells, name_cells, prepare_sweep_page
 from minrl.sweeps.planning.ledger import find_newest_sweep, list_sweep_names, list_trial_folders
 from minrl.sweeps.running.locks import is_sweep_running
 from minrl.sweeps.running.mlflow_archive import find_archive_page, send_archive_to_mlflow
@@ -143,8 +144,9 @@ def _resolve_source(source: str | None, runs_dir: Path) -> tuple[Path | None, st
 def _read_sweep_page(uri: str, sweep: str | None, runs_dir: Path) -> SweepPage:
     if sweep is None:
         return prepare_sweep_page(uri, None)
-    cells = list_planned_cells(read_intact_plan(runs_dir / sweep) or EMPTY_PLAN)
-    return prepare_sweep_page(uri, sweep, read_sweep_id(runs_dir / sweep), cells)
+    plan = read_intact_plan(runs_dir / sweep) or EMPTY_PLAN
+    page = prepare_sweep_page(uri, sweep, read_sweep_id(runs_dir / sweep), list_planned_cells(plan))
+    return name_cells(page, select_needed_trials(plan, runs_dir / sweep))
 
 
 def _describe_wait(sweep: str, runs_dir: Path) -> str:

@@ -18,6 +18,7 @@ from statistics import fmean
 
 from minrl.core import keys
 from minrl.core.guessed_verdicts import has_guessed_verdicts
+from minrl.core.values import format_rounded
 
 CURVE_NAME = "held-out curve"  # a single evaluation during training
 
@@ -86,7 +87,7 @@ class Measure:
 
     def format_gap(self, gap: float) -> str:
         """``3.7 points`` between two accuracies, and ``0.037`` between two scores."""
-        return f"{100 * gap:.1f} points" if self.is_share else format_score(gap)
+        return f"{format_rounded(100 * gap, 1)} points" if self.is_share else format_score(gap)
 
     def to_mlflow_value(self, value: float) -> float:
         """The value of the metric `name`, which only MLflow has. An accuracy is in percent there."""
@@ -201,7 +202,7 @@ def format_percent(share: float | None) -> str:
     """``39.8%`` for 0.398, with more decimals if it would look like 0. Empty if nothing was measured."""
     if share is None or isnan(share):
         return ""
-    return f"{100 * share:.1g}%" if 0 < share < 0.0005 else f"{share:.1%}"
+    return f"{100 * share:.1g}%" if 0 < share < 0.0005 else f"{format_rounded(100 * share, 1)}%"
 
 
 def format_score(score: float | None) -> str:

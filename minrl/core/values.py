@@ -161,6 +161,11 @@ def format_axis_values(values: Mapping[str, object]) -> list[str]:
     return [f"{names[key]}={_quote_if_ambiguous(format_scalar(value))}" for key, value in masked.items()]
 
 
+def format_rounded(value: float, decimals: int, sign: str = "") -> str:
+    """A finite number whose ties go to the even digit, however it was calculated: 50.25 is always ``50.2``."""
+    return format(Decimal(f"{value:.9f}"), f"{sign}.{decimals}f")
+
+
 def pluralize(count: int, noun: str) -> str:
     """Formats a count with its noun: ``1 trial``, ``8 trials``."""
     return f"{count} {noun}{'' if count == 1 else 's'}"

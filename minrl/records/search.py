@@ -5,7 +5,7 @@ A plan lists every trial that its search may need. Whatever shows or stores resu
 """
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 from typing import NotRequired, TypedDict, cast
 
@@ -17,6 +17,7 @@ from minrl.records.plan import DroppedValue, Plan, SearchOutcome, read_plan
 
 SEARCH_FILE = "search.json"
 FAILED = "failed"  # the fault of a trial that the next run tries again
+DROPPED_MARK = " (dropped)"  # after the name of a grid cell
 
 
 class SearchResult(TypedDict):
@@ -97,6 +98,15 @@ def read_fault(value: DroppedValue) -> str | None:
     """The fault in `format_fault`; None if the value has only trailed."""
     match = re.fullmatch(r"seed \S+ (.+)", value["reason"])
     return match[1] if match else None
+
+
+def list_dropped_cells(cells: Iterable[str], plan: Plan | None) -> list[str]:
+    """Those of these grid cells that have a dropped value. The plan must have the outcome of its search."""
+    outcome = plan["search"].get("outcome") if plan and "search" in plan else None
+    dropped = (
+        [{value["variant"], *format_axis_values(value["values"])} for value in outcome["dropped"]] if outcome else []
+    )
+    return [cell for cell in cells if any(parts <= set(cell.split(", ")) for parts in dropped)]
 
 
 def describe_dropped_values(dropped: Sequence[DroppedValue], names: DisplayNames = NO_DISPLAY_NAMES) -> list[str]:

@@ -29,7 +29,7 @@ from minrl.records.tracking.store import (
     get_or_create_experiment,
     search_runs_by_tags,
 )
-from minrl.records.tracking.view import SweepPage, save_sweep_view, select_shown_trials
+from minrl.records.tracking.view import SweepPage, name_cells, save_sweep_view, select_shown_trials
 from minrl.sweeps.progress.mlflow_summary import summarize_archived_sweep
 
 if TYPE_CHECKING:
@@ -68,7 +68,7 @@ def find_archive_page(uri: str, archive: Path, sweep: str | None = None) -> Swee
     experiment = client.get_experiment_by_name(archive.name)
     stored = search_runs_by_tags(client, experiment.experiment_id, _identify_sweep(archive, runs)) if experiment else []
     trials = select_shown_trials(stored)
-    return save_sweep_view(client, trials[0], trials, runs.points) if trials else SweepPage("")
+    return name_cells(save_sweep_view(client, trials[0], trials, runs.points), runs.plan) if trials else SweepPage("")
 
 
 def _identify_sweep(archive: Path, runs: Runs) -> dict[str, str]:
@@ -89,7 +89,7 @@ def _send_sweep(client: MlflowClient, experiment: str, identity: dict[str, str],
         log_sweep_summary(client, parent, summarize_archived_sweep(runs))
         client.set_terminated(parent.info.run_id)
         stored = search_runs_by_tags(client, experiment, identity)
-    return save_sweep_view(client, parent, select_shown_trials(stored), runs.points)
+    return name_cells(save_sweep_view(client, parent, select_shown_trials(stored), runs.points), runs.plan)
 
 
 def _send_trials(client: MlflowClient, parent: Run, runs: Runs, stored: Sequence[Run]) -> None:

@@ -219,3 +219,37 @@ def test_many_variants_are_readable_and_a_reload_brings_a_new_evaluation(
         page.reload()
         page.get_by_role("columnheader").filter(has_text="held-out accuracy/svamp").first.wait_for()
         page.close()
+
+
+# For each bar: its name, the colours of the letters and of their outline, and whether the name covers the number.
+READ_BARS = """[...document.querySelectorAll(".barlayer .point")].map((bar) => {
+  const name = bar.querySelector(".minrl-name");
+  const [own, number] = [name, bar.querySelector(".bartext")].map((text) => text.getBoundingClientRect());
+  const { fill, stroke } = getComputedStyle(name);
+  return [name.textContent, fill, stroke.slice(0, 12), own.left < number.right && number.left < own.right];
+})"""
+
+
+@pytest.mark.long
+@pytest.mark.release
+def test_the_names_of_bars_are_readable_in_both_modes_after_a_resize(
+    store_uri: str, tmp_path: Path, browser: Browser
+) -> None:
+    names = {"grpo": "GRPO", "raft": "RAFT <b>with</b> a name that is longer than its bar", "rloo": "RLOO"}
+    records = [_record(tmp_path / "pair", name, seed) for name, seed in (("grpo", 30), ("raft", 2), ("rloo", 0))]
+    sync_sweep_to_mlflow(MlflowTarget(store_uri), "pair", records)
+    write_plan(tmp_path / "pair", {"name": "pair", "trials": [], "display_names": {"variants": names}})
+    expected = [[name, "rgb(255, 255, 255)", "rgba(0, 0, 0", False] for name in names.values()]
+    with _served(tmp_path, signal.SIGINT) as address:
+        for mode in ("light", "dark"):
+            page = browser.new_page(viewport={"width": 1280, "height": 800}, color_scheme=mode)
+            page.goto(address)
+            until(page, "document.querySelectorAll('.minrl-name').length === 3")
+            read_width = "document.querySelector('.js-plotly-plot:has(.barlayer .point) svg').clientWidth"
+            width = page.evaluate(read_width)
+            page.set_viewport_size({"width": 1000, "height": 800})
+            until(page, f"{read_width} < {width}")
+            until(page, f"!{READ_BARS}.some((bar) => bar[3])", 30)
+            assert sorted(page.evaluate(READ_BARS)) == expected
+            page.screenshot(path=tmp_path / f"{mode}.png")
+            page.close()

@@ -22,7 +22,7 @@ export function show(place) {
 }
 
 function sweep({ name, measure, submitted, waiting, seeds, rows }) {
-  const cells = rows.flatMap((row) => row.cells.map((cell, at) => ({ ...cell, who: `${row.point}, seed ${seeds[at]}` })).filter((cell) => cell.standing));
+  const cells = rows.flatMap((row) => row.cells.map((cell, at) => ({ ...cell, who: `${row.name}, seed ${seeds[at]}` })).filter((cell) => cell.standing));
   const counts = Object.entries(Object.groupBy(cells, (cell) => cell.standing)).map(([standing, found]) => `${found.length} ${standing}`);
   const left = Math.max(0, ...cells.map((cell) => cell.seconds_left ?? 0));
   const troubled = cells.toSorted((one, other) => Boolean(other.reason) - Boolean(one.reason)).flatMap((cell) => troubles(cell).map((why) => ({ why, who: cell.who })));
@@ -36,8 +36,8 @@ function sweep({ name, measure, submitted, waiting, seeds, rows }) {
     rows.some((row) => row.cells.includes(null)) ? h("p", { class: "faint" }, "Where a seed is left out, the sweep plans no trial. A search gives no more seeds to values that lose.") : null,
     concern.length ? h("div", { class: "concern" }, h("h4", {}, "Look at"), h("ul", {}, concern)) : null,
     (seeds.length + 1) * COLUMN <= document.getElementById("view").clientWidth
-      ? table(["variant", ...seeds.map((seed) => `seed ${seed}`)], rows.map((row) => [breakable(row.point), ...row.cells.map((cell) => trial(cell, measure))]))
-      : table(["variant", `${seeds.length} seeds`], rows.map((row) => [breakable(row.point), wrapped(row.cells, measure, seeds)])),
+      ? table(["variant", ...seeds.map((seed) => `seed ${seed}`)], rows.map((row) => [breakable(row.name), ...row.cells.map((cell) => trial(cell, measure))]))
+      : table(["variant", `${seeds.length} seeds`], rows.map((row) => [breakable(row.name), wrapped(row.cells, measure, seeds)])),
   );
 }
 

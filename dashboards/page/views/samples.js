@@ -10,18 +10,20 @@ import { set, state } from "../state.js";
 export const title = "Samples";
 export const question = "What did the models write?";
 
-const right = (group) => group.responses.filter((each) => each.verdict === "correct").length;
+/** The responses that a result counts. The greedy one counts only if nothing was sampled. */
+const sampled = ({ responses }) => (responses.every((each) => each.greedy) ? responses : responses.filter((each) => !each.greedy));
+const right = (group) => sampled(group).filter((each) => each.verdict === "correct").length;
 const any = (test) => (groups) => groups.some((group) => group.responses.some(test));
-const share = (group) => right(group) / group.responses.length;
+const share = (group) => right(group) / sampled(group).length;
 const average = (values) => values.reduce((sum, value) => sum + value, 0) / values.length;
-const scores = (group) => group.responses.map((each) => each.score).filter((score) => score !== null);
+const scores = (group) => sampled(group).map((each) => each.score).filter((score) => score !== null);
 const meanScore = (group) => (scores(group).length ? average(scores(group)) : null);
 const gap = (values) => Math.max(...values) - Math.min(...values);
 const changed = (result, sign) => (groups) => groups.some((group) => group.before !== null && sign * (result(group) - group.before) > 1e-4);
 const ACCURACY_FILTERS = {
-  mixed: ["mixed groups", (groups) => groups.some((group) => right(group) > 0 && right(group) < group.responses.length)],
+  mixed: ["mixed groups", (groups) => groups.some((group) => right(group) > 0 && right(group) < sampled(group).length)],
   wrong: ["all wrong", (groups) => groups.every((group) => right(group) === 0)],
-  right: ["all right", (groups) => groups.every((group) => right(group) === group.responses.length)],
+  right: ["all right", (groups) => groups.every((group) => right(group) === sampled(group).length)],
   apart: ["variants disagree", (groups) => new Set(groups.map((group) => Math.round(share(group)))).size > 1],
   better: ["solved more often than by the base", changed(share, 1)],
   worse: ["solved less often than by the base", changed(share, -1)],
@@ -122,10 +124,10 @@ function filtersOf(told) {
 }
 
 /** The number of listed problems, and that of the evaluation, of which only some are recorded. */
-function howMany(listed, { problems, heldout, source }, search) {
+function howMany(listed, { problems, heldout, source, settings }, search) {
   const recorded = problems.length;
   const shown = listed === recorded ? `${recorded} problems` : `${listed} of ${recorded} problems${search ? ` contain “${search}”` : ""}`;
-  if (isBenchmark({ source })) return `${shown}. Each evaluation saves a few responses to its first problems.`;
+  if (isBenchmark({ source })) return `${shown}. Each evaluation saves a few responses to its first problems.${settings.length ? ` Settings: ${settings.join(", ")}.` : ""}`;
   if (source) return `${shown}. Trials save a few problems of each step. A token's colour is its weight in the update: blue makes it more likely, and orange less. Each variant has its own scale.`;
   return heldout > recorded ? `${shown}. Responses to ${recorded} of the ${heldout} held-out problems were recorded.` : `${shown}.`;
 }
@@ -142,7 +144,7 @@ async function options(told) {
   const labels = (choices) => Object.entries(choices).map(([name, [label]]) => [name, label]);
   const steps = told.steps.filter((step) => offers("samples", { source: told.source, step }));
   const seeds = exported ? [told.seed] : told.seeds;
-  const sources = [["", "held-out curve"], ...told.sources.map((source) => [source, source.replace(BENCHMARK, "benchmark: ")])];
+  const sources = [["", "held-out curve"], ...told.sources.map((source) => [source, source.startsWith(BENCHMARK) ? `benchmark: ${told.names[source]}` : source])];
   const slider = h("input", {
     name: "step", type: "range", min: 0, max: steps.length - 1, value: steps.indexOf(told.step), "aria-valuetext": `step ${told.step}`,
     onchange: (event) => set({ step: String(steps[event.target.value]) }),
@@ -220,7 +222,7 @@ function alongTokens(event) {
 
 /** A group's result in words. */
 function describe(group, told) {
-  return isScored(told) ? `mean score ${formatResult(meanScore(group), "score")}` : `${right(group)} of ${group.responses.length} correct`;
+  return isScored(told) ? `mean score ${formatResult(meanScore(group), "score")}` : `${right(group)} of ${sampled(group).length} correct`;
 }
 
 /** A group's result from 0 to 1. Scores have no scale, so they are placed between the lowest and the highest shown. */

@@ -222,7 +222,7 @@ def _list_links(run: Run, record: TrialRecord, files: Sequence[Path]) -> Iterato
         yield format_run_link("Benchmark responses", experiment, run_id, f"artifacts/{BENCHMARKS_TABLE}")
     if any((record.path / GROUPS_DIR).glob("*.parquet")):
         yield format_run_link("Training responses", experiment, run_id, f"artifacts/{GROUPS_TABLE}")
-    if record.path / LOG_FILE in files and (record.path / LOG_FILE).stat().st_size:  # a healthy trial logs nothing
+    if record.path / LOG_FILE in files and (record.path / LOG_FILE).stat().st_size:
         yield format_run_link("Log", experiment, run_id, f"artifacts/{LOG_FILE}")
     if any(file != record.path / LOG_FILE for file in files):
         yield format_run_link("Code", experiment, run_id, f"artifacts/{CODE_DIR}")

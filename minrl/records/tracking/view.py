@@ -12,7 +12,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from statistics import median_high
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
@@ -20,7 +20,9 @@ from urllib.parse import urlencode
 from minrl.core import keys
 from minrl.core.run_score import CURVE, Measure, choose_measure
 from minrl.core.values import format_axis_values
+from minrl.records.display_names import read_display_names
 from minrl.records.plan import Plan
+from minrl.records.search import DROPPED_MARK, list_dropped_cells
 from minrl.records.tracking.store import (
     check_store_reachable,
     connect_to_mlflow,
@@ -50,6 +52,7 @@ class SweepPage:
     """A page of MLflow. path: after the server's address. cells: the labels of the sweep's groups of runs.
 
     state: the view in MLflow's format; empty for the page of all runs, and on a server without saved views.
+    names: what the charts of `minrl ui` call the cells.
     """
 
     path: str
@@ -57,6 +60,7 @@ class SweepPage:
     trials: Sequence[Run] = ()
     cells: Sequence[str] = ()
     state: Mapping[str, Any] = field(default_factory=dict)
+    names: Mapping[str, str] = field(default_factory=dict)
 
 
 def prepare_sweep_page(uri: str, sweep: str | None, own_id: str | None = None, cells: Sequence[str] = ()) -> SweepPage:
@@ -83,6 +87,15 @@ def list_planned_cells(plan: Plan) -> list[str]:
             numbers = [value for value in axes.values() if isinstance(value, int | float)]
             order[", ".join([trial["variant"], *format_axis_values(axes)])] = trial["variant"], numbers
     return sorted(order, key=lambda cell: (order[cell], cell))
+
+
+def name_cells(page: SweepPage, plan: Plan | None) -> SweepPage:
+    """The page with the plan's display names, and a mark for the values that its search has dropped."""
+    names = read_display_names(plan)
+    dropped = list_dropped_cells(page.cells, plan)
+    return replace(
+        page, names={cell: names.name_variant(cell) + DROPPED_MARK * (cell in dropped) for cell in page.cells}
+    )
 
 
 def format_group_id(cell: str) -> str:

@@ -35,6 +35,7 @@ from minrl.trainer.custom_code.task_loading import close_task, load_task
 from minrl.trainer.evaluation.planned import PlannedEvaluation, find_later_limit, plan_evaluation_of_trial
 from minrl.trainer.recording.code_copies import run_from_copy
 from minrl.trainer.recording.recipes import Recipe, build_recipe
+from minrl.trainer.trial.display.progress import log_steps
 from minrl.trainer.trial.preflight import describe_planned_run, find_first_problem, format_example, summarize_data
 
 
@@ -116,7 +117,7 @@ class BuiltInTrainer(Trainer):
         launcher = attempt.launcher and attempt.launcher(config.resources, path / LOG_FILE)
         arguments = (config, attempt.identity, path, attempt.bases_dir, attempt.tracking, launcher)
         later_limit = find_later_limit(attempt.evaluations, config)
-        return run_trial(*arguments, base=attempt.base, forks=attempt.forks, later_limit=later_limit)
+        return log_steps(run_trial(*arguments, base=attempt.base, forks=attempt.forks, later_limit=later_limit))
 
     def find_resume_step(self, record: TrialRecord, step: int, is_elsewhere: bool) -> int | None:
         saved = record.checkpoint_step()

@@ -25,7 +25,7 @@ WHOLE = {"variants": VARIANTS, "axes": {"lr": [2, 4]}}
 OWN_AXES = {"variants": VARIANTS, "axes": {"base": {"lr": [4]}, "mine": {"lr": [2]}}}
 IN_VARIANTS = {"variants": {"base": {"who": "base", "lr": 4}, "mine": {"who": "mine", "lr": 2}}}
 RENAMED = {"variants": {"base": {"who": "base", "lr": 4}, "ours": {"who": "mine", "lr": 2}}}
-CORRECTED = "p is corrected for earlier tries"
+CORRECTED = "earlier tries, for which p is corrected"
 
 
 class Grid(Study):

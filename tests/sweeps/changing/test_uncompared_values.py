@@ -92,3 +92,19 @@ def test_a_sweep_is_pooled_with_one_that_holds_its_axis_at_a_value(search):
 def test_a_search_by_a_metric_that_no_trial_has_is_an_error(search):
     search.submit_file(SEARCH | {"search_by": "los", "seeds": [0]}, codes=(2,))
     search.submit_file(SEARCH | {"search_by": "loss", "seeds": [0]})
+
+
+@pytest.mark.parametrize("key", ["search", "axes"])
+def test_the_best_value_has_logged_no_result(search, key):
+    content = SEARCH if key == "search" else {"variants": VARIANTS, "axes": {"lr": [2, 4]}, "seeds": [0, 1, 2]}
+    fault = """[ "$4 $3 $2" = "base 2 0" ] && echo '{"step": 2, "loss": 1}' > "$1/log.jsonl" && exit 0"""
+    search.submit_file(content, fault, codes=(0, 1))
+    search.check_no_winner("a value whose trials have failed")
+
+
+def test_a_value_whose_trials_are_shorter_does_not_win(search):
+    fault = """[ "$4 $3" = "mine 4" ] && echo '{"step": 1, "accuracy": 0.99}' > "$1/log.jsonl" && exit 0"""
+    search.submit_file(SEARCH, fault)
+    printed = " ".join(search.print_result().split())
+    assert "2 for both base and mine" in printed
+    assert "seed 0 ended earlier than the others" in printed

@@ -1,8 +1,9 @@
 """Shows the progress of one trial: a line per step in a log, or one updated line on a terminal."""
 
+import logging
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
 from typing import Protocol
 
 from rich.console import Console
@@ -30,6 +31,8 @@ EVAL_COLUMNS = (  # shown for step 0
 PROGRESS_DISPLAY = "the progress display"
 LINE_EVERY_S = 60.0  # in a log, within a long step
 BASE_LINE_EVERY, BASE_LINE_EVERY_S = 100, 30.0  # in a log, for base models: steps or seconds between lines
+
+log = logging.getLogger(__name__)
 
 
 class TrialDisplay(Protocol):
@@ -149,6 +152,18 @@ def _open_base_progress(console: Console) -> Iterator[Callable[[int, int, float]
             progress.update(bar, total=steps, completed=step, description=text, visible=True)
 
         yield show
+
+
+def log_steps(statuses: Generator[TrialStatus | None]) -> Generator[TrialStatus | None]:
+    """Passes on a trial's statuses, and logs a line for each new step. A sweep's trials have no other display."""
+    remaining, logged = EtaEstimator(), None
+    with closing(statuses):
+        for status in statuses:
+            if status is not None and status.metrics and status.step != logged:
+                logged = status.step
+                with warn_on_error(PROGRESS_DISPLAY):
+                    log.info("%s", format_step_line(status, remaining.seconds_left(status)))
+            yield status
 
 
 def format_step_line(status: TrialStatus, seconds_left: float | None) -> str:
