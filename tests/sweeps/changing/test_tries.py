@@ -42,7 +42,7 @@ class Ideas(Study):
     def count_tests(self, *options, source="week"):
         """The factor by which p is corrected."""
         result = self.read_result(*options, source=source)
-        assert result["difference"] == pytest.approx(0.0223333)
+        assert result["difference"] == pytest.approx(0.067 / 3)
         return round(result["p_corrected"] / PLAIN_P, 6)
 
     def write_methods(self):
@@ -97,13 +97,14 @@ def test_a_repair_is_no_try(ideas):
 
 def test_the_methods_give_a_search_to_the_version_that_ran_it(ideas):
     first = "[ $3 = 1 ] && bash log.sh $1 $2 d || bash log.sh $1 $2 c"
-    ideas.submit_file({"mine": {"script": "mine.sh"}}, mine=first, axes={"mine": {"idea": [1, 4]}})
+    ideas.submit_file({"mine": {"script": "mine.sh"}}, mine=first, search={"mine": {"idea": [1, 4]}}, search_beyond=0)
     ideas.submit_file({"mine": idea(4)}, mine="bash log.sh $1 $2 b")
     methods = ideas.write_methods()
     assert "we tuned" not in methods
     assert "was trained with other code or data; idea at 1 and 4" in methods
 
 
+@pytest.mark.release
 def test_an_edit_of_a_function_of_minrls_trainer_is_one_try_for_all_variants(tmp_path, monkeypatch):
     study = Study(tmp_path, monkeypatch)
     study.seeds = [0, 1, 2]
