@@ -1,5 +1,6 @@
 """Compares every variant with a baseline at one endpoint, and sorts them into above, below and unclear."""
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import product
@@ -152,20 +153,20 @@ def apply_holm_correction(differences: Sequence[PairedDifference], num_unknown: 
     num_unknown: further tests without a known p.
     """
     compared = [difference for difference in differences if difference.n]
-    num_tries = max((difference.num_tries for difference in compared), default=0)
-    unknown = [1.0] * (num_unknown + num_tries * len({difference.metric for difference in compared}))
+    num_endpoints = max(Counter(difference.sides for difference in compared).values(), default=1)
     # A difference has corrected its own p for some of the tries.
     counted = [difference.estimate.looks.num_tries if difference.estimate else 1 for difference in compared]
-    adjusted_p_values = zip(
-        holm_adjust([*(each.p / count for each, count in zip(compared, counted, strict=True)), *unknown]),
-        holm_adjust([*(each.unchecked_p / count for each, count in zip(compared, counted, strict=True)), *unknown]),
-        strict=True,
-    )
+    plain = [(each.p / count, each.unchecked_p / count) for each, count in zip(compared, counted, strict=True)]
+    by_tries = {
+        num_tries: holm_adjust([*plain, *[(1.0, 1.0)] * (num_unknown + num_tries * num_endpoints)])
+        for num_tries in {difference.num_tries for difference in compared}
+    }
+    rows = ((*by_tries[each.num_tries][row], len(by_tries[each.num_tries])) for row, each in enumerate(compared))
     ranked = []
     for difference in differences:
-        p, unchecked = next(adjusted_p_values) if difference.n else (1.0, 1.0)
+        p, unchecked, num_tests = next(rows) if difference.n else (1.0, 1.0, len(compared))
         is_in_doubt = difference.doubt is Doubt.reversal or (difference.doubt is not None and unchecked < ALPHA <= p)
-        ranked.append(AdjustedDifference(difference, float(p), is_in_doubt, num_tests=len(compared) + len(unknown)))
+        ranked.append(AdjustedDifference(difference, float(p), bool(is_in_doubt), num_tests=num_tests))
     return ranked
 
 

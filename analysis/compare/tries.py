@@ -35,6 +35,7 @@ class Try:
     name: its label at that time. variant: the present variant of which it is an earlier version; None if there is none.
     cells: the settings at which it ran. seeds: those with a result, each with the seed of its base model.
     inputs: the hashes of its code and data.
+    rivals: if it is a variant of another sweep, the present variants that have shared its table. It counts for these.
     """
 
     name: str
@@ -43,12 +44,14 @@ class Try:
     seeds: frozenset[tuple[int, int]]
     trial_ids: frozenset[str]
     inputs: frozenset[str]
+    rivals: frozenset[str] | None = None
 
 
 class CountedTries(NamedTuple):
     """The tries with a result for one of a comparison's seeds.
 
-    of_table: those that a table of all variants counts. of_pair: the same without other variants' earlier versions.
+    of_table: those that a table of all variants counts. of_pair: without what other present variants and other
+    sweeps have tried.
     """
 
     of_table: Sequence[Try] = ()
@@ -61,7 +64,8 @@ def select_counted_tries(tries: Sequence[Try], selection: RunSelection) -> Count
     seen = [tried for tried in tries if not seeds.isdisjoint(tried.seeds)]
     of_baseline = [tried for tried in seen if tried.variant in selection.against]
     of_others = [tried for tried in seen if tried.variant not in selection.against]
-    of_variant = [tried for tried in of_others if tried.variant in (None, *selection.of)]
+    of_others = [tried for tried in of_others if tried.rivals is None or not tried.rivals.isdisjoint(selection.of)]
+    of_variant = [tried for tried in of_others if tried.variant in (None, *selection.of) and tried.rivals is None]
     return CountedTries(max(of_others, of_baseline, key=len), max(of_variant, of_baseline, key=len))
 
 
@@ -127,7 +131,15 @@ def _iter_tries(runs: Runs, history: TrialHistory) -> Iterator[Try]:
             trial_ids = frozenset(result.trial["trial_id"] for result in version.values())
             inputs = frozenset(result.trial["inputs"] for result in version.values())
             seeds = frozenset(result.seeds for result in seen)
-            yield Try(name, variant, tuple(cells.values()), seeds, trial_ids, inputs)
+            rivals = None if variant else _list_variants_of_source(history, name)
+            yield Try(name, variant, tuple(cells.values()), seeds, trial_ids, inputs, rivals)
+
+
+def _list_variants_of_source(history: TrialHistory, name: str) -> frozenset[str] | None:
+    """For a name such as ``SWEEP/VARIANT``, the present variants that come from that sweep."""
+    source, slash, _ = name.partition("/")
+    names = {cell["variant"] for cell, _ in history.tried if cell["variant"].startswith(f"{source}/")}
+    return frozenset(filter(None, map(history.find_present_variant, names))) if slash else None
 
 
 def _group_versions(history: TrialHistory) -> list[tuple[str, _Version]]:
@@ -138,7 +150,7 @@ def _group_versions(history: TrialHistory) -> list[tuple[str, _Version]]:
     versions: dict[tuple[str, str, str, int], _Version] = {}
     repeats, known = Counter[tuple[object, ...]](), set[str]()
     for cell, settings in history.tried:
-        shared = _format_values({key: value for key, value in settings.values.items() if key not in settings.chosen})
+        shared = _format_values(settings.values, settings.chosen)
         for trial in cell["trials"]:
             if trial["trial_id"] not in known:  # a new label or more steps record a trial again
                 known.add(trial["trial_id"])
@@ -156,16 +168,20 @@ class _PresentResults:
         self._endpoints, self._history = EndpointLookup(with_benchmark_mean(runs)), history
         self._scores: dict[str, Mapping[str, float]] = {}
         self._runs: dict[_Place, list[tuple[str, Values, str]]] = {}
+        self._cells: dict[str, list[CellSettings]] = {}  # by the hash of their inputs
         for run_id, trial_id, seeds in list_seeds(runs):
             if (planned := history.find_planned(trial_id)) is not None:
                 settings, inputs = planned
                 place = _format_values(settings.values), seeds
                 self._runs.setdefault(place, []).append((run_id, settings.length, inputs))
+                if settings not in self._cells.setdefault(inputs, []):
+                    self._cells[inputs].append(settings)
 
     def has_result(self, result: _Result) -> bool | None:
         """Whether one of them is this trial, or has repeated it. None if there are no two results to compare.
 
-        The same training at another length is no try, but a look (`earlier_looks`).
+        The same training at another length is no try, but a look (`earlier_looks`). Neither is a value that has left
+        the search of a present row.
         """
         runs = self._runs.get(result.place, ())
         is_continued = any(
@@ -173,7 +189,11 @@ class _PresentResults:
         )
         if is_continued or self._history.find_planned(result.trial["trial_id"]) is not None:
             return True
-        if not runs or result.score is None:
+        if not runs:
+            chosen, cells = result.settings.chosen, self._cells.get(result.trial["inputs"], ())
+            row = _format_values(result.settings.values, chosen)
+            return True if chosen and any(_format_values(cell.values, chosen) == row for cell in cells) else None
+        if result.score is None:
             return None
         return any(_are_equal(result.score, self._measure(result.headline).get(run_id)) for run_id, *_ in runs)
 
@@ -199,5 +219,5 @@ def _are_equal(first: float | None, second: float | None) -> bool:
     return first is not None and second is not None and isclose(first, second, rel_tol=1e-12)
 
 
-def _format_values(values: Mapping[str, object]) -> str:
-    return repr(sorted(values.items()))
+def _format_values(values: Mapping[str, object], left_out: Collection[str] = ()) -> str:
+    return repr(sorted(pair for pair in values.items() if pair[0] not in left_out))

@@ -117,6 +117,7 @@ def test_trials_fail_or_resume_by_themselves_and_a_sweep_finds_tasks_next_to_its
     log = rows["broken"].path / "log.txt"
     assert f"failed: broken, seed 0: RuntimeError: broken on purpose\n  log: {log}" in printed
     assert "Traceback" in log.read_text()
+    assert f"step {rows['once'].steps}/{rows['once'].steps}  reward" in (rows["once"].path / "log.txt").read_text()
 
     assert rows["once"].crash_count == 1
     assert "resumed after a process had died: once, seed 0\n" in printed

@@ -65,16 +65,18 @@ def test_ten_paired_seeds_on_six_benchmarks() -> None:
         for name in ("new", "same")
         for at in range(7)
     }
-    ordered = sorted(tests, key=lambda cell: tests[cell].pvalue)
-    holm = np.maximum.accumulate([(14 - place) * tests[cell].pvalue for place, cell in enumerate(ordered)])
-    stars = {cell for cell, p in zip(ordered, holm, strict=True) if p < 0.05}
+    stars = set()
+    for is_mean in (True, False):
+        ordered = sorted((cell for cell in tests if (cell[1] == 6) == is_mean), key=lambda cell: tests[cell].pvalue)
+        holm = np.maximum.accumulate([(len(ordered) - at) * tests[cell].pvalue for at, cell in enumerate(ordered)])
+        stars |= {cell for cell, p in zip(ordered, holm, strict=True) if p < 0.05}
     assert 0 < len(stars) < sum(test.pvalue < 0.05 for test in tests.values())
     for (name, at), test in tests.items():
         assert table.cells[name][table.rows[0][2 + at]] == written(values[name][:, at], test) + "*" * (
             (name, at) in stars
         )
     assert {row["Seeds"] for row in table.cells.values()} == {"10"}
-    assert all(words in table.text for words in ("paired t test", "Holm", "14 comparisons", "in percent"))
+    assert all(words in table.text for words in ("paired t test", "Holm", "12 comparisons", "in percent"))
     body = publication.table("tex").partition(r"\midrule")[2]
     assert body.count("{*}") == len(stars)
     in_markdown = re.findall(r"\d+\.\d", " ".join(cell for row in table.rows[1:] for cell in row))

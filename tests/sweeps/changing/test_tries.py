@@ -16,6 +16,7 @@ SCORES = {
     "b": [322, 317, 337, 330, 325, 329],
     "c": [290, 313, 306, 300, 300, 300],  # it ties with a in one seed
     "d": [305, 288, 305, 300, 300, 300],
+    "e": [310, 280, 305, 300, 300, 300],
 }
 CASES = "\n".join(f"  {idea}) scores=({' '.join(map(str, scores))});;" for idea, scores in SCORES.items())
 LOG = f'case $3 in\n{CASES}\nesac\necho "{{\\"step\\": 1, \\"accuracy\\": 0.${{scores[$2]}}}}" > "$1/log.jsonl"\n'
@@ -63,8 +64,9 @@ def test_removed_variants_count_as_before_however_the_result_is_asked_for(ideas)
     assert "We also tried c, which is not reported (seeds 0" in ideas.write_methods()
     ideas.minrl("export", "week", "week.zip")
     assert ideas.count_tests(source="week.zip") == 3
-    ideas.submit_file({"ours": idea("b")}, name="month")
-    assert ideas.count_tests(source="month") == 3
+    ideas.submit_file({"ours": idea("b"), "new": idea("e")}, name="month")
+    assert ideas.count_tests("--of", "ours", source="month") == 4
+    assert ideas.read_result("--of", "new", source="month")["notes"] == []
 
     assert "--add-seeds 3-" in (advice := ideas.read_result()["next_step"]["text"])
     assert "--only-seeds 3-" in advice
@@ -95,6 +97,7 @@ def test_a_repair_is_no_try(ideas):
     assert ideas.count_tests() == 1
 
 
+@pytest.mark.release
 def test_the_methods_give_a_search_to_the_version_that_ran_it(ideas):
     first = "[ $3 = 1 ] && bash log.sh $1 $2 d || bash log.sh $1 $2 c"
     ideas.submit_file({"mine": {"script": "mine.sh"}}, mine=first, search={"mine": {"idea": [1, 4]}}, search_beyond=0)

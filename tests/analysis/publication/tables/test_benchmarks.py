@@ -129,15 +129,16 @@ def test_the_family_wise_error_rate_is_at_most_5_percent() -> None:
     """SciPy tests 4000 tables. minrl must agree with it on tables with and without a star."""
     values = np.random.default_rng(0).normal(0.5, 0.02, (4000, 2, 5, 6))
     p = p_values(values)
-    before, after = p[:, :6].min(axis=1) < 0.05, 7 * p.min(axis=1) < 0.05
+    before, after = p[:, :6].min(axis=1) < 0.05, 6 * p[:, :6].min(axis=1) < 0.05
     assert before.mean() == pytest.approx(1 - 0.95**6, abs=0.02)
-    assert after.mean() <= 0.05
+    assert after.mean() == pytest.approx(1 - (1 - 0.05 / 6) ** 6, abs=0.007)
     for table in (*np.flatnonzero(after)[:4], *np.flatnonzero(before & ~after)[:4], *np.flatnonzero(~before)[:2]):
         runs = of_values(values[table], SIX)
         comparisons = Comparisons([runs])
-        ranked = [each for column in compare_with_baseline(comparisons, "grpo") for each in column.ranked]
-        assert min(each.p for each in ranked) == pytest.approx(min(1, 7 * p[table].min()))
-        assert Study([runs]).benchmarks()["significant"].any() == after[table]
+        mean, *ranked = (each for column in compare_with_baseline(comparisons, "grpo") for each in column.ranked)
+        assert mean.p == pytest.approx(p[table, 6])  # the main result is tested alone
+        assert min(each.p for each in ranked) == pytest.approx(min(1, 6 * p[table, :6].min()))
+        assert Study([runs]).benchmarks()["significant"].any() == (after[table] or p[table, 6] < 0.05)
         assert any(rank_variants(comparisons, "grpo", name)[0].is_clear for name in SIX) == before[table]
 
 
