@@ -87,7 +87,7 @@ class Measure:
 
     def format_gap(self, gap: float) -> str:
         """``3.7 points`` between two accuracies, and ``0.037`` between two scores."""
-        return f"{format_rounded(100 * gap, 1)} points" if self.is_share else format_score(gap)
+        return f"{100 * gap:.1f} points" if self.is_share else format_score(gap)
 
     def to_mlflow_value(self, value: float) -> float:
         """The value of the metric `name`, which only MLflow has. An accuracy is in percent there."""

@@ -211,7 +211,7 @@ def test_training_responses_open(stored: Stored, source: str) -> None:
 def test_a_search_keeps_its_dropped_and_removed_values(stored: Stored, source: str) -> None:
     printed = " ".join(stored.minrl("compare", source, "--against", "grpo").split())
     assert "GRPO, lr=4 after 3 seeds: 0.7 points behind lr=2" in printed
-    assert "counted as searched: lr=1, lr=16 for My method" in printed
+    assert "the luck in this choice is subtracted: lr=1, lr=16 for My method" in printed
 
 
 @pytest.mark.parametrize("stored", [TEN], indirect=True)

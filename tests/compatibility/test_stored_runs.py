@@ -56,7 +56,9 @@ def test_both_readers_give_equal_frames(stored: Stored, sweep: str) -> None:
 
 
 def test_compare(stored: Stored) -> None:
-    assert f"{100 * difference(stored):+.1f}" in stored.minrl("compare", "fin", "--against", "grpo", "--details")
+    assert f"{round(100 * difference(stored), 9):+.1f}" in stored.minrl(
+        "compare", "fin", "--against", "grpo", "--details"
+    )
 
 
 def test_claims(stored: Stored, tmp_path: Path) -> None:
