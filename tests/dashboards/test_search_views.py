@@ -2,12 +2,13 @@
 
 from pathlib import Path
 
-from minrl.core import keys
+import pytest
+
 from minrl.dashboards.documents import build_document
-from minrl.dashboards.documents.panels import build_health_sections
 from minrl.dashboards.documents.session import DashboardSession
 from minrl.records.plan import read_plan, write_plan
 from minrl.records.search import write_search_record
+from tests.dashboards.browsing import look_at, opened, until
 from tests.written_sweep import write_sweep
 
 RATE = "optim.lr_scale"
@@ -34,6 +35,11 @@ def test_views_name_mark_and_order_the_values(tmp_path: Path) -> None:
     assert old == [("4 (best)", "solid"), ("0.25", "dash"), ("16 (dropped)", "dot")]
 
 
-def test_the_sums_of_token_weights_share_a_range() -> None:
-    [section] = build_health_sections([*keys.WEIGHT_SUMS, keys.WEIGHT_NONE])
-    assert [panel.get("range_of") for panel in section["panels"]] == [keys.WEIGHT_SUMS] * 4 + [None]
+@pytest.mark.long
+def test_the_sums_of_token_weights_share_a_range(tmp_path: Path, browser, serve) -> None:
+    tops = """[...document.querySelectorAll(".chart[aria-label^='Weight ']")].map((it) => it.layout.yaxis.range[1])"""
+    session = DashboardSession(["token_weights.zip"], tmp_path)
+    with serve(session) as address, opened(browser, viewport={"width": 1400, "height": 6000}) as page:
+        assert look_at(page, address, "health") is None
+        until(page, f"{tops}.length === 4", 60)
+        assert min(page.evaluate(tops)) > 0.5 * max(page.evaluate(tops))
