@@ -11,6 +11,7 @@ import argparse
 from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from minrl.analysis.statistics.holm import holm_adjust
 from minrl.analysis.statistics.means import ALPHA, Array, estimate_mean
@@ -18,6 +19,7 @@ from minrl.core.text_table import align_columns
 
 SEEDS = (3, 5, 10)
 MAX_IDEAS = 8
+type Indices = NDArray[np.intp]
 GAIN = 2.0  # of the one useful idea, for the power
 
 
@@ -54,20 +56,21 @@ def simulate_users(rng: np.random.Generator, studies: int, seeds: int, ideas: in
     means, p = compute_p_values(differences - rng.standard_normal((studies, seeds)))
     best = (np.sign(means) * (1 - p)).argmax(axis=0)
 
-    def count(kept: Array, mean: Array, p_value: Array) -> float:
+    def count(kept: Indices, mean: Array, p_value: Array) -> float:
         is_counted = (kept == ideas - 1) & (mean > 0) if gain else True
         return float(np.mean((p_value < ALPHA) & is_counted))
 
-    def select(values: Array, kept: Array) -> Array:
-        return np.asarray(np.take_along_axis(values, kept[None].astype(int), axis=0)[0])
+    def select(values: Array, kept: Indices) -> Array:
+        return np.asarray(np.take_along_axis(values, kept[None], axis=0)[0])
 
     mean, last = select(means, best), correct_for_tries(select(p, best), ideas - 1)
     fresh = compute_p_values(leads[best, None] + np.sqrt(2) * rng.standard_normal((studies, seeds)))
     so_far = np.stack([correct_for_tries(row, index) for index, row in enumerate(p)])
     is_better = (so_far < ALPHA) & (means > 0)
     has_stopped, first = is_better.any(axis=0), is_better.argmax(axis=0)
-    stopping = np.where(has_stopped, [first, select(means, first), select(so_far, first)], [best, mean, last])
-    return Rates(count(best, mean, select(p, best)), count(best, mean, last), count(best, *fresh), count(*stopping))
+    kept = np.where(has_stopped, first, best)
+    stopping = count(kept, select(means, kept), np.where(has_stopped, select(so_far, first), last))
+    return Rates(count(best, mean, select(p, best)), count(best, mean, last), count(best, *fresh), stopping)
 
 
 def main() -> None:

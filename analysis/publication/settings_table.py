@@ -165,7 +165,9 @@ def _list_keys_of_file(runs: Runs, table: pd.DataFrame) -> Iterator[str]:
             parts = [column for column in columns if column == name or column.startswith(f"{name}.")]
             is_training = "." in name and is_standard_setting(name) and not name.startswith("evaluation.")
             if is_training:
-                yield from (key for key in parts or [name] * (value == "null") if is_studied_setting(runs, key))
+                if not parts and value == "null":
+                    parts = [name]
+                yield from (key for key in parts if is_studied_setting(runs, key))
 
 
 def _build_row(description: _Description, by_run: Sequence[Settings]) -> SettingRow:

@@ -93,9 +93,8 @@ def name_cells(page: SweepPage, plan: Plan | None) -> SweepPage:
     """The page with the plan's display names, and a mark for the values that its search has dropped."""
     names = read_display_names(plan)
     dropped = list_dropped_cells(page.cells, plan)
-    return replace(
-        page, names={cell: names.name_variant(cell) + DROPPED_MARK * (cell in dropped) for cell in page.cells}
-    )
+    marks = dict.fromkeys(dropped, DROPPED_MARK)
+    return replace(page, names={cell: names.name_variant(cell) + marks.get(cell, "") for cell in page.cells})
 
 
 def format_group_id(cell: str) -> str:

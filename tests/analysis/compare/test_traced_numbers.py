@@ -19,6 +19,7 @@ from minrl.api.study import Study
 from minrl.core import keys
 from minrl.core.run_score import format_percent
 from tests.analysis.compare.test_best_values import LR, make_runs
+from tests.written_sweep import write_sweep
 
 CORRECTED = re.compile(r"corrected for (luck|this choice)")
 
@@ -109,3 +110,26 @@ def test_the_mean_of_benchmarks_has_one_p_however_it_is_asked_for(tmp_path):
 def test_ties_are_rounded_alike_however_they_were_calculated():
     assert {format_percent(share) for share in (0.5025, 0.5025 + 1e-16, 0.5025 - 1e-16)} == {"50.2%"}
     assert [format_percent(share) for share in (0.0625, 0.0635, 0.06251)] == ["6.2%", "6.4%", "6.3%"]
+
+
+def test_the_figure_and_the_methods_have_what_the_sweep_file_has(tmp_path):
+    shared = ["rollout.refresh_every=17", "optim.weight_decay=0.37", "trainer.checkpoint_every_s=123"]
+    variants = {"grpo": ["algorithm=grpo", *shared], "raft": ["algorithm=raft", *shared]}
+    write_sweep(tmp_path, variants, evaluations={"cold": ["evaluation.temperature=0.5"]})
+    study = open_study("mine", tmp_path)
+    figure = build_result_figure_data(study.table().comparisons, "grpo", for_paper=True)
+    assert [panel.title for panel in figure.panels[1:]] == ["cold"]
+    methods = study.publication("grpo").methods()
+    assert re.search(r"refresh_every\W+17", methods)
+    assert re.search(r"weight_decay\W+0.37", methods)
+    assert "checkpoint" not in methods
+
+
+@pytest.mark.parametrize(("reason", "verdict"), [("rollout/entropy fell below 0.1", "better"), ("too slow", "")])
+def test_only_a_stop_rule_speaks_against_a_value(reason, verdict):
+    high, low = [0.5, 0.51, 0.49], [0.401, 0.412, 0.39]
+    runs = make_runs([("grpo", {LR: 1}, low), ("grpo", {LR: 3}, high), ("mine", {LR: 3}, high)])
+    table = runs.runs.copy()
+    table.loc[table["run_id"] == "3", ["state", "finish_reason"]] = "stopped", reason
+    [row] = Study([replace(runs, runs=table)]).table("grpo").columns[0].ranked
+    assert row.verdict == verdict
