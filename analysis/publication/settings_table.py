@@ -19,9 +19,10 @@ from minrl.analysis.compare.run_usage import join_with_conjunction
 from minrl.analysis.measures.benchmark_parts import HELD_OUT_DATA
 from minrl.analysis.measures.cumulative_cost import pivot_metric_by_step
 from minrl.analysis.runs import Runs
-from minrl.analysis.runs.comparability import is_studied_setting
+from minrl.analysis.runs.comparability import IGNORED_SETTINGS, is_studied_setting
 from minrl.analysis.runs.contents import is_standard_setting, name_setting_column
 from minrl.analysis.runs.frames import NON_CONFIG_COLUMNS, format_setting_value
+from minrl.analysis.runs.stores.history import matches_any_glob
 from minrl.config.choices import LossAggMode
 from minrl.config.differing_settings import select_differing_settings
 from minrl.core import keys
@@ -31,6 +32,7 @@ from minrl.records.plan import EMPTY_PLAN
 
 Settings = Mapping[str, Any]  # those of one run, without the ones that it has not set
 _UNSET = "none"
+_PRESET_SECTIONS = ("algorithm", "rollout", "engine")  # the model and the task have rows of their own
 _CLIP_RANGE, _LEARNING_RATE = "Clip range", "Learning rate"
 LR, LR_SCALE = "optim.lr", "optim.lr_scale"
 _AGGREGATIONS: dict[str, str] = {
@@ -96,7 +98,7 @@ def list_standard_settings(runs: Runs, table: pd.DataFrame) -> list[SettingRow]:
     for key in _list_keys_of_file(runs, table):
         if not any(description.name in rows for description in _DESCRIPTIONS if description.covers(key)):
             rows.setdefault(key, _build_row(_read(_TITLES.get(key, key), key), by_run))
-    return list(rows.values())
+    return [*rows.values(), *_list_shared_presets(runs, table)]
 
 
 def list_program_settings(table: pd.DataFrame) -> list[SettingRow]:
@@ -152,6 +154,21 @@ def _list_differing_keys(runs: Runs, table: pd.DataFrame, by_run: Sequence[Setti
     return (key for key in differing if is_studied_setting(runs, key))
 
 
+def _list_shared_presets(runs: Runs, table: pd.DataFrame) -> Iterator[SettingRow]:
+    """A row for each preset that all variants get from their sweep file. Other rows show where variants differ."""
+    plans = [part.plan or EMPTY_PLAN for part in runs.pooled_from or (runs,)]
+    for section in _PRESET_SECTIONS:
+        names = {
+            dict(text.partition("=")[::2] for text in (*plan.get("overrides", ()), *overrides)).get(section)
+            for plan in plans
+            for variant, overrides in plan.get("variants", {}).items()
+            if variant in set(table["variant"])
+        }
+        if len(names) == 1 and (name := names.pop()):
+            by_variant = dict.fromkeys(map(str, table["variant"]), format_stated_value(name))
+            yield SettingRow(f"{section.capitalize()} preset", by_variant)
+
+
 def _list_keys_of_file(runs: Runs, table: pd.DataFrame) -> Iterator[str]:
     """The settings of training that the sweep files set for these runs, also to null or to their default."""
     variants, columns = set(table["variant"]), list(map(str, table))
@@ -167,7 +184,7 @@ def _list_keys_of_file(runs: Runs, table: pd.DataFrame) -> Iterator[str]:
             if is_training:
                 if not parts and value == "null":
                     parts = [name]
-                yield from (key for key in parts if is_studied_setting(runs, key))
+                yield from (key for key in parts if not matches_any_glob(key, IGNORED_SETTINGS))
 
 
 def _build_row(description: _Description, by_run: Sequence[Settings]) -> SettingRow:

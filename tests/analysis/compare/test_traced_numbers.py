@@ -113,7 +113,12 @@ def test_ties_are_rounded_alike_however_they_were_calculated():
 
 
 def test_the_figure_and_the_methods_have_what_the_sweep_file_has(tmp_path):
-    shared = ["rollout.refresh_every=17", "optim.weight_decay=0.37", "trainer.checkpoint_every_s=123"]
+    shared = [
+        "rollout.refresh_every=17",
+        "optim.weight_decay=0.37",
+        "trainer.checkpoint_every=123",
+        "rollout=transformers",
+    ]
     variants = {"grpo": ["algorithm=grpo", *shared], "raft": ["algorithm=raft", *shared]}
     write_sweep(tmp_path, variants, evaluations={"cold": ["evaluation.temperature=0.5"]})
     study = open_study("mine", tmp_path)
@@ -122,6 +127,7 @@ def test_the_figure_and_the_methods_have_what_the_sweep_file_has(tmp_path):
     methods = study.publication("grpo").methods()
     assert re.search(r"refresh_every\W+17", methods)
     assert re.search(r"weight_decay\W+0.37", methods)
+    assert re.search(r"Rollout preset\W+transformers", methods)
     assert "checkpoint" not in methods
 
 
