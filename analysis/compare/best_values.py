@@ -123,13 +123,11 @@ def _choose_cell(
     best = find_best_cell(dict(zip(cells, gains.tolist(), strict=True)), list_tried_values(cells))
     removed = find_removed_values(runs, [run for run, cell in selected.items() if cell == best], axes)
     # A value that is out because of a fault has not lost by chance.
-    states = dict(zip(runs.read_column("run_id"), runs.read_column("state"), strict=True))
-    diverged = {cell for run, cell in selected.items() if states[run.run_id] == "diverged"}
-    others = [measured[cell] for cell in cells if cell != best and faults.get(cell) is None and cell not in diverged]
+    lost = {cell for run, cell in selected.items() if run.run_id in ruled_out}
+    others = [measured[cell] for cell in cells if cell != best and faults.get(cell) is None and cell not in lost]
     excluded = [cell for cell, gain in zip(cells, gains, strict=True) if cell != best and gain == -np.inf]
     behind = [cell for cell in excluded if cell in faults and faults[cell] is None]
     # Only a divergence or a stop rule says something about a value. After any other fault, it may be the best one.
-    lost = {cell for run, cell in selected.items() if run.run_id in ruled_out}
     unfinished = [measured[cell] for cell in excluded if cell not in lost and cell not in behind]
     for value in dropped:
         has_runs = any(_has_values(cell, value["values"]) for cell in cells)

@@ -11,6 +11,7 @@ from scipy.special import stdtrit
 
 from minrl.analysis.compare.former_cells import FormerCell, FormerResult, Values, find_former_cells
 from minrl.analysis.compare.selection import SelectedRun
+from minrl.analysis.compare.value_faults import list_ruled_out_runs
 from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint
 from minrl.analysis.measures.headlines import infer_better_direction
 from minrl.analysis.measures.histories import RunHistories
@@ -61,9 +62,8 @@ def measure_scores(runs: Runs, name: str, endpoint: Endpoint) -> Scores:
     values, direction = histories.values(endpoint), infer_better_direction(endpoint)
     if direction and np.isfinite(values).any():
         worst = direction * min(0.0, np.nanmin(direction * values))
-        states = dict(zip(runs.read_column("run_id"), runs.read_column("state"), strict=True))
-        has_diverged = np.array([states[run] == "diverged" for run in histories.run_ids])  # it may have all steps
-        values[has_diverged | ~np.isfinite(values) & histories.ended_early.to_numpy()] = worst
+        is_ruled_out = np.isin(histories.run_ids, list(list_ruled_out_runs(runs)))  # it may have all steps
+        values[is_ruled_out | ~np.isfinite(values) & histories.ended_early.to_numpy()] = worst
     by_run = dict(zip(histories.run_ids, values.tolist(), strict=True))
     return Scores(name, endpoint, by_run, is_log=endpoint.unit == LOG_RATIO)
 

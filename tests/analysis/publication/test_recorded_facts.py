@@ -45,6 +45,7 @@ def test_the_table_has_the_settings_that_the_trials_have_recorded(sweep: Path) -
     table = read_methods(sweep.parent)[1]
     assert table.pop("Model").lower().startswith(f"toy {config.model.architecture}")
     assert table == {
+        "Algorithm preset": "grpo",
         "LoRA": f"not used for old; rank {model.lora_rank}, alpha {model.lora_alpha:g} for new",
         "Task": f"{config.task.name} ({', '.join(config.task.params['eval'])})",
         "Training data": Path(config.task.params["train"]).name,
