@@ -45,6 +45,7 @@ from minrl.analysis.compare.result_table import (
     format_side,
 )
 from minrl.analysis.compare.run_usage import join_with_conjunction
+from minrl.analysis.compare.score_remarks import list_score_remarks
 from minrl.analysis.compare.unanswered import describe_unanswered
 from minrl.analysis.measures.headlines import is_higher_better
 from minrl.analysis.measures.named_evaluations import list_evaluation_columns
@@ -160,7 +161,7 @@ def describe_means(comparisons: Comparisons, answer: str = "") -> Brief:
         if comparisons.endpoints.resolve(endpoint) not in described
     ]
     notes = dict.fromkeys(note for column in evaluations for note in column.notes)
-    caveats = [*notes, *_list_unanswered(comparisons, [main, *evaluations], None)]
+    caveats = [*notes, *_explain_low_scores(comparisons, [main, *evaluations], None)]
     return Brief(answer, rows, [main, *side, *evaluations, *others], caveats=caveats)
 
 
@@ -216,7 +217,7 @@ def build_brief(
         for evaluation, column in evaluations.items()
     ]
     described += [describe_compared_column(comparisons, column, _choose_role(column.endpoint)) for column in others]
-    remarks += _list_unanswered(comparisons, described, against)
+    remarks += _explain_low_scores(comparisons, described, against)
     return Brief(
         describe_answer(columns, names_endpoint=is_detailed),
         rows=describe_rows(comparisons.runs, comparisons.variants, main[0].ranked),
@@ -301,9 +302,9 @@ def describe_answer(columns: Sequence[EndpointColumn], names_endpoint: bool = Fa
         parts = [
             _describe_significant([result for result in clear if result.verdict == word], against) for word in verdicts
         ]
-        return (
-            f"{'; '.join(parts)}{endpoint_suffix} ({_describe_sample_size([result.difference for result in clear])})."
-        )
+        size = _describe_sample_size([result.difference for result in clear])
+        luck = ", corrected for luck" if any(result.difference.is_corrected for result in clear) else ""
+        return f"{'; '.join(parts)}{endpoint_suffix} ({size}{luck})."
     if doubted := [result.difference for result in ranked if result.is_in_doubt]:
         return (
             f"The difference of {_format_variant_names(doubted)} from {against}{endpoint_suffix} depends on "
@@ -450,10 +451,13 @@ def _explain_unclear_intervals(main: Sequence[EndpointColumn]) -> str | None:
     if not unclear:
         return None
     first = min(unclear, key=lambda result: result.p)
-    if first.difference.p < ALPHA:
+    kinds = {note.kind for note in first.difference.notes}
+    if first.difference.p < ALPHA or NoteKind.tries in kinds:
         cause = f"the correction for {first.num_tests} comparisons"
-    elif any(note.kind is NoteKind.earlier_looks for note in first.difference.notes):
+    elif NoteKind.earlier_looks in kinds:
         cause = "the correction for earlier tests"
+    elif first.difference.doubt is not None:
+        cause = f"allowing for {first.difference.doubt}"
     else:
         return None
     names = _format_variant_names(list({result.difference.of: result.difference for result in unclear}.values()))
@@ -461,9 +465,10 @@ def _explain_unclear_intervals(main: Sequence[EndpointColumn]) -> str | None:
     return f"Unclear although the interval excludes 0: {names}. After {cause}, p is {limit}{first.p:.2g}."
 
 
-def _list_unanswered(comparisons: Comparisons, columns: Sequence[ResultColumn], against: str | None) -> list[str]:
+def _explain_low_scores(comparisons: Comparisons, columns: Sequence[ResultColumn], against: str | None) -> list[str]:
     results = (column for column in columns if column.role in ("main", "evaluation"))
-    return list(filter(None, (describe_unanswered(comparisons, column, against) for column in results)))
+    unanswered = filter(None, (describe_unanswered(comparisons, column, against) for column in results))
+    return [*unanswered, *list_score_remarks(comparisons, columns)]
 
 
 def _explain_missing_token_tests(comparisons: Comparisons, main: EndpointColumn) -> Iterator[str]:

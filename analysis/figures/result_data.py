@@ -13,6 +13,7 @@ from typing import Literal
 from minrl.analysis.compare import run_usage
 from minrl.analysis.compare.baseline_table import merge_difference_notes
 from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.compare.difference import LUCK_MARK
 from minrl.analysis.compare.notes import ComparisonNote
 from minrl.analysis.compare.percentage_points import NumberFormat, choose_endpoint_format
 from minrl.analysis.compare.ranking import (
@@ -30,6 +31,7 @@ from minrl.analysis.figures.style import (
     find_requested_position,
     parse_axis_label,
 )
+from minrl.analysis.measures.benchmark_parts import are_parts_of_one_benchmark
 from minrl.analysis.measures.benchmarks import BENCHMARK_MEAN
 from minrl.analysis.measures.end_scores import END_SCORE_ALIASES, FINAL_EVAL_ENDPOINTS
 from minrl.analysis.measures.headlines import (
@@ -37,6 +39,7 @@ from minrl.analysis.measures.headlines import (
     choose_primary_endpoints,
     choose_table_endpoints,
 )
+from minrl.analysis.measures.named_evaluations import list_evaluation_columns
 from minrl.analysis.measures.statuses import (
     FAILED_STATUSES,
     CompletionStatus,
@@ -76,6 +79,7 @@ class VariantRow:
     mark: counts the runs that are not complete or not used, as in ``1 diverged, 1 of 10 collapsed``.
     low, high: the 95% interval of `effect`. p: corrected as in `minrl compare`. side: "" unless it is significant.
     cell: the mean and the difference as text. ends: the ends of the interval of a test, as in ``(2.0 to 5.5)``.
+    is_corrected: as in `PairedDifference`.
     """
 
     label: str
@@ -91,6 +95,7 @@ class VariantRow:
     p: float | None = None
     side: SignificantSide = ""
     ends: str = ""
+    is_corrected: bool = False
 
 
 @dataclass(frozen=True)
@@ -130,12 +135,19 @@ class ResultFigureData:
     notes: tuple[ComparisonNote, ...]
 
 
-def build_result_figure_data(comparisons: Comparisons, against: str) -> ResultFigureData:
-    """The result at equal steps, with the variant `against` as the baseline."""
+def build_result_figure_data(comparisons: Comparisons, against: str, for_paper: bool = False) -> ResultFigureData:
+    """The result at equal steps, with the variant `against` as the baseline.
+
+    for_paper: the further panels are the benchmarks of the paper's table, instead of the planned held-out sets.
+    """
     runs = comparisons.runs
     names = get_variant_display_names(comparisons.variants)
     is_compared = len(names) > 1 and not has_tuning_runs(runs)
     by_endpoint = _rank_variants_by_endpoint(comparisons, against, is_compared)
+    titles = {}
+    if for_paper and by_endpoint:
+        by_endpoint = _use_benchmarks_of_table(comparisons, against, by_endpoint, is_compared)
+        titles = {evaluation.endpoint: evaluation.name for evaluation in list_evaluation_columns(runs)}
     panels = []
     for endpoint, ranked in by_endpoint.items():
         measured = comparisons.endpoints.define(endpoint)
@@ -146,7 +158,7 @@ def build_result_figure_data(comparisons: Comparisons, against: str) -> ResultFi
         )
         title = measured.words if endpoint in (*END_SCORE_ALIASES, *FINAL_EVAL_ENDPOINTS) else measured.label
         numbers = choose_endpoint_format(comparisons, endpoint)
-        panels.append(ResultPanel(endpoint, title, numbers, tuple(rows)))
+        panels.append(ResultPanel(endpoint, titles.get(endpoint, title), numbers, tuple(rows)))
     if panels:
         order = {row.label: (find_requested_position(row.label), index) for index, row in enumerate(panels[0].rows)}
         panels = [replace(panel, rows=tuple(sorted(panel.rows, key=lambda row: order[row.label]))) for panel in panels]
@@ -195,6 +207,26 @@ def _rank_variants_by_endpoint(
     return main | rank_variants_by_endpoint(comparisons, against, sets) | main
 
 
+def _use_benchmarks_of_table(
+    comparisons: Comparisons, against: str, by_endpoint: Mapping[str, list[AdjustedDifference]], is_compared: bool
+) -> dict[str, list[AdjustedDifference]]:
+    """Adds the named evaluations. The parts of one benchmark and a second mean go, unless they are the main result."""
+    runs, sets = comparisons.runs, comparisons.endpoints.benchmarks
+
+    def rank(endpoints: Sequence[str]) -> dict[str, list[AdjustedDifference]]:
+        if is_compared:
+            return rank_variants_by_endpoint(comparisons, against, endpoints)
+        return {endpoint: [] for endpoint in endpoints}
+
+    main, planned = next(iter(by_endpoint)), [*sets.values(), BENCHMARK_MEAN]
+    shown = {name: ranked for name, ranked in by_endpoint.items() if name == main or name not in planned}
+    if sets and not are_parts_of_one_benchmark(runs, sets):
+        shown |= {name: ranked for name, ranked in rank(planned).items() if name not in (main, BENCHMARK_MEAN)}
+    for evaluation in list_evaluation_columns(runs):
+        shown = shown | rank([evaluation.endpoint]) | shown
+    return shown
+
+
 def _build_ranked_rows(
     comparisons: Comparisons, endpoint: str, ranked: Sequence[AdjustedDifference], names: Mapping[str, str]
 ) -> list[VariantRow]:
@@ -241,6 +273,7 @@ def _with_difference(row: VariantRow, ranked: AdjustedDifference, numbers: Numbe
     difference = ranked.difference
     cell = replace(describe_difference(ranked, numbers), mean=row.cell.mean)
     row = replace(row, mark=difference.mark, cell=cell, effect=difference.effect if difference.has_numbers else None)
+    row = replace(row, is_corrected=difference.is_corrected)
     if not difference.is_tested:
         return row
     side: SignificantSide = ""
@@ -329,6 +362,8 @@ def _describe_markers(panels: Sequence[ResultPanel], against: str) -> str:
         numbers = f"Numbers: difference from {against}"
         if any(row.p is not None for row in rows):
             numbers += ", with its 95% interval"
+        if any(row.is_corrected for row in rows):
+            numbers += f", {LUCK_MARK}"
         sentences.append(numbers)
     noise_kinds = {row.cell.noise.partition(" ")[0] for row in rows}
     sentences += [description for kind, description in NOISE_LEGEND.items() if kind in noise_kinds]
