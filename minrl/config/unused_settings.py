@@ -42,6 +42,7 @@ UNUSED_BY_EVALUATE: UnusedSettings = {
     "rollout.score_problems": _NOT_TRAINED,
     "rollout.resample_ahead": _NOT_TRAINED,
     "rollout.prompts_per_step": "write --problems",
+    "rollout.expected_response_length": _NOT_ESTIMATED,
     "rollout.max_prompt_length": "there is room for every prompt that the model has positions for, so leave it out",
     "model.chat_template": None,
     "model.response_template": None,

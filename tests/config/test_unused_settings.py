@@ -69,8 +69,9 @@ def test_settings_that_affect_an_evaluation() -> None:
     assert acting(UNUSED_BY_EVALUATE) == OF_A_TASK | {
         "model.chat_template",
         "model.chat_template_kwargs",
+        "model.response_template",
     } | sampling | {
-        *("rollout.temperature", "evaluation.temperature", "evaluation.top_p"),
+        *("rollout.temperature", "evaluation.temperature", "evaluation.top_p", "evaluation.top_k"),
         "evaluation.max_response_length",
         "evaluation.max_turns",
         "rollout.gpu_memory_utilization",
@@ -83,7 +84,10 @@ def test_settings_that_affect_a_base_model() -> None:
     lengths = {f"rollout.max_{name}" for name in ("response_length", "prompt_length", "tokens_in_flight")}
     assert (
         acting(UNUSED_BY_BASE)
-        == OF_A_TASK | {"model.chat_template", "model.chat_template_kwargs"} | OF_A_BASE | lengths
+        == OF_A_TASK
+        | {"model.chat_template", "model.chat_template_kwargs", "model.response_template"}
+        | OF_A_BASE
+        | lengths
     )
 
 

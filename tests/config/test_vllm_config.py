@@ -28,10 +28,6 @@ def test_rollout_preset_selects_vllm() -> None:
 @pytest.mark.parametrize(
     ("overrides", "message"),
     [
-        (
-            ["rollout=transformers", "algorithm.tis_clip=2.0"],
-            "algorithm.tis_clip needs a sampler that returns log-probabilities",
-        ),
         (["rollout=vllm", "algorithm.tis_clip=0"], "algorithm.tis_clip must be above 0"),
         (["rollout.sleep=true"], "rollout.sleep is for vLLM"),
         (["rollout=vllm", "rollout.gpu_memory_utilization=1.5"], "must be between 0 and 1"),

@@ -22,7 +22,8 @@ _JSON_VALUE = r'"(?:\\.|[^"\\])*"|(?:"(?:\\.|[^"\\])*"|[^"])+?(?=,\s*\w+=|\s*\Z)
 
 
 def _make_template(calls: Mapping[str, Any], **others: Mapping[str, Any]) -> ResponseTemplate:
-    usual = {"reasoning_content": {"open": "<think>", "close_pattern": r"</think>\s*"}, "content": {}}
+    content = {"repeats": True, "join": "\n"}  # or a text after a call would replace the one before it
+    usual = {"reasoning_content": {"open": "<think>", "close_pattern": r"</think>\s*"}, "content": content}
     fields = {**(others or usual), "tool_calls": {**calls, "repeats": True}}
     return {"defaults": {"role": "assistant"}, "start_anchor": "assistant", "fields": fields}
 

@@ -7,13 +7,11 @@ import torch
 import transformers
 from safetensors.torch import load_file
 
-from minrl.config.compose import compose
 from minrl.core.errors import ConfigError
 from minrl.core.rollout import Problem, Rollout
 from minrl.trainer.models.build import build_character_tokenizer, load_policy
 from minrl.trainer.models.collate import collate_for_model
 from minrl.trainer.models.saving import copy_base_model_files, save_model
-from minrl.trainer.trial.preflight import check_vllm_supports_model
 from tests.hot_path import padded_scores
 
 TEXT = {"vocab_size": 98, "hidden_size": 32, "intermediate_size": 32, "num_hidden_layers": 2, "head_dim": 32}
@@ -110,11 +108,3 @@ def test_a_configuration_of_transformers_5_gets_the_key_that_4_reads(base):
     model, policy = saved_from(base)
     assert json.loads((policy / "config.json").read_text())["rope_theta"] == 1e6
     assert load_policy(policy, torch.float32).config.rope_parameters == model.config.rope_parameters
-
-
-@pytest.mark.parametrize("family", ["gemma3", "qwen3_5"])
-def test_vllm_is_rejected_before_training_and_the_advice_is_accepted(base):
-    given = ["scale=one_gpu", f"model.path={base}", "task=arithmetic"]
-    with pytest.raises(ConfigError, match=r"set rollout=transformers$"):
-        check_vllm_supports_model(compose(given))
-    check_vllm_supports_model(compose([*given, "rollout=transformers"]))

@@ -43,6 +43,7 @@ ENUMS = (
 OTHERS = {
     "rollout.gpu_memory_utilization": 0.5,
     "rollout.sleep": True,
+    "rollout.expected_response_length": 9,
     **{"engine.backend": "deepspeed", "rollout.backend": "vllm", "task.name": "math"},
     **{f"algorithm.{name}": f"trainer.algorithm.methods:{name}" for name in ("advantage", "loss", "step")},
     **{"model.others": {"teacher": "some/model"}, "optim.optimizer": "sgd"},
