@@ -122,6 +122,7 @@ def _choose_cell(
     gains = compute_choice_means(infer_better_direction(scores.endpoint) * table, np.array(is_dropped))
     best = find_best_cell(dict(zip(cells, gains.tolist(), strict=True)), list_tried_values(cells))
     removed = find_removed_values(runs, [run for run, cell in selected.items() if cell == best], axes)
+    removed = [value for value in removed if not value.lacks_results(scores.name)]
     # A value that is out because of a fault has not lost by chance.
     lost = {cell for run, cell in selected.items() if run.run_id in ruled_out}
     others = [measured[cell] for cell in cells if cell != best and faults.get(cell) is None and cell not in lost]

@@ -91,6 +91,12 @@ class RemovedValue:
         """Whether one of its trials has."""
         return any(trial.get("diverged") for trial in self.trials)
 
+    def lacks_results(self, name: str) -> bool:
+        """Whether none of its trials has this endpoint, although it was recorded. Then it was never tried."""
+        results = [result for cells in self.cells.values() for cell in cells for result in cell.results]
+        was_recorded = any(result.own is not None and name in result.own["scores"] for result in results)
+        return was_recorded and not self.has_diverged and not any(name in trial["scores"] for trial in self.trials)
+
     def measure_lead(self, run_id: str, scores: Scores) -> float:
         """The run's cell minus the removed one, after equal training; NaN if that is not known."""
         cells = self.cells.get(run_id, ())

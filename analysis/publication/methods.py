@@ -558,6 +558,12 @@ def _describe_unrecorded_details(results: PublicationResults) -> Iterator[str]:
         yield f"Not recorded by minrl{scope}: {join_with_conjunction(missing)}."
     tuned = {variant for _, part in _list_tuning_records(results) for variant in part["variant"]}
     tuned.update(_list_searched_variants(results), (tried.variant for tried in results.comparisons.tries))
-    if untuned := set(table["variant"]) - tuned:
+    if runs.labelled_axes:
+        labelled = join_with_conjunction(map(name_setting_in_words, runs.labelled_axes))
+        yield f"We trained several values of {labelled}, and p is corrected as if each were a variant."
+    elif runs.held:
+        held = join_with_conjunction(map(name_setting_in_words, runs.held))
+        yield f"We chose the compared value of {held} among those of the study, and no test allows for that choice."
+    elif untuned := set(table["variant"]) - tuned:
         scope = f" for {results.join_variants(untuned)}" if tuned - {None} else ""
         yield f"No tuning of hyperparameters is recorded{scope}."

@@ -12,7 +12,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import format_grid_cell, format_grid_cells
 from minrl.analysis.runs.pool import gather_metrics
 from minrl.analysis.runs.replicates import BASE_SEED
-from minrl.records.plan import PlanEntry
+from minrl.records.plan import Plan, PlanEntry, make_cell_key
 
 _REPLICATE_AXES = ("seed", BASE_SEED)
 
@@ -25,7 +25,7 @@ def label_by_axes(runs: Runs) -> Runs:
     remaining = tuple(axis for axis in runs.axes if axis in _REPLICATE_AXES)
     plan = runs.plan
     if plan is not None and "trials" in plan:
-        plan = {**plan, "trials": list(map(_label_trial, plan["trials"]))}
+        plan = _label_plan(plan)
     return replace(
         relabel_runs(runs, format_grid_cells(runs.runs, axes), remaining),
         plan=plan,
@@ -75,6 +75,16 @@ def _split_label(label: str) -> set[tuple[str, str | float]]:
         except ValueError:
             parts.add((short_key, value))
     return parts
+
+
+def _label_plan(plan: Plan) -> Plan:
+    labelled: Plan = {**plan, "trials": list(map(_label_trial, plan["trials"]))}
+    if "settings" in plan:
+        old, new = ([make_cell_key(it["variant"], it["axes"]) for it in each["trials"]] for each in (plan, labelled))
+        points = plan["settings"]["points"]
+        renamed = {label: points[key] for key, label in zip(old, new, strict=True) if key in points}
+        labelled["settings"] = {**plan["settings"], "points": renamed}
+    return labelled
 
 
 def _label_trial(trial: PlanEntry) -> PlanEntry:

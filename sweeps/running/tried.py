@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -181,15 +182,36 @@ def _add_scores(finished: Sequence[_FinishedCell]) -> Iterator[TriedCell]:
     from minrl.analysis.runs import ALL_KEYS
     from minrl.analysis.runs.load import load_trials
 
+    short = _list_short_trials(finished)
     for cell, source in finished:
         scores: Mapping[str, dict[str, float]] = {}
         states: Mapping[str, str] = {}
         with warn_on_error(f"the record of the former scores of {cell['variant']}"):
             if (runs := load_trials(source, ALL_KEYS) if isinstance(source, list) else source) is not None:
                 cell["headline"], scores = measure_recorded_scores(runs)
+                scores = {trial_id: own for trial_id, own in scores.items() if trial_id not in short}
                 states = dict(zip(runs.read_column("trial_id"), runs.read_column("state"), strict=True))
         trials: list[TriedTrial] = [{**trial, "scores": scores.get(trial["trial_id"], {})} for trial in cell["trials"]]
         for trial in trials:
             if states.get(trial["trial_id"]) == "diverged":
                 trial["diverged"] = True
         yield {**cell, "trials": trials}
+
+
+def _list_short_trials(finished: Sequence[_FinishedCell]) -> set[str]:
+    """The ids of those that a custom trainer has ended earlier than at the other values of their search."""
+    from minrl.analysis.compare.value_faults import list_unmeasured_runs  # pandas is slow to import
+    from minrl.analysis.runs import ALL_KEYS
+    from minrl.analysis.runs.load import load_trials
+
+    searches: dict[tuple[str, str, tuple[str, ...]], list[list[Path]]] = {}
+    for cell, source in finished:
+        if isinstance(source, list) and (axes := tuple(cell.get("chosen", ()))):
+            searches.setdefault((cell["variant"], cell["trials"][0]["inputs"], axes), []).append(source)
+    short: set[str] = set()
+    for (variant, _, axes), cells in searches.items():
+        with warn_on_error(f"the record of the former scores of {variant}"):
+            if len(cells) > 1 and (runs := load_trials(list(chain(*cells)), ALL_KEYS)) is not None:
+                ids = dict(zip(runs.read_column("run_id"), runs.read_column("trial_id"), strict=True))
+                short.update(ids[run_id] for run_id in list_unmeasured_runs(runs, axes))
+    return short

@@ -107,8 +107,15 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
     choice = comparisons.best and comparisons.best.by_variant.get(variant)
     at_best = f" at its best {' and '.join(format_axis_values(choice.values))}" if choice and choice.values else ""
     saved = f"Saved {pluralize(len(runs.runs), 'run')} of {variant}{at_best} as the baseline {path.stem} in {path}"
+    notes = []
+    if choice and (better := choice.rivals.find_better_removed_value()):
+        values = " and ".join(format_axis_values(dict(better.first.values)))
+        notes.append(
+            f"{variant} was better at {values}, which has left the sweep file. The baseline does not know that."
+        )
     return [
         f"{saved}: {join_truncated(saved_keys, 6)}.",
+        *notes,
         *_describe_suitable_margins(comparisons, variant, endpoints[0], len(runs.runs)),
     ]
 

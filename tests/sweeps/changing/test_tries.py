@@ -91,6 +91,27 @@ def test_edits_of_code_and_values_count_and_an_undo_does_not(ideas):
     assert "No tuning of hyperparameters is recorded for old." in methods
 
 
+def test_narrowing_an_axis_and_undoing_it_changes_no_test_of_one_value(ideas):
+    def submit(*values):
+        ideas.submit_file({"mine": {"script": "mine.sh"}}, axes={"mine": {"idea": list(values)}})
+
+    submit("b", "c")
+    before = ideas.count_tests("--of", "mine, idea=b")
+    submit("b")
+    submit("b", "c")
+    assert ideas.count_tests("--of", "mine, idea=b") == before == 2
+    ideas.read_result("--of", "mine, idea=b", "--methods", "methods.txt")
+    assert "We trained several values of idea" in (ideas.folder / "methods.txt").read_text()
+
+
+def test_a_removed_value_whose_trials_ended_early_was_never_tried(ideas):
+    longer = 'bash log.sh $1 $2 b; [ $3 = 1 ] && sed -i "p; s/: 1,/: 9,/" $1/log.jsonl; true'
+    for values in ([1, 4], [1]):
+        keys = {"search": {"mine": {"idea": values}}, "search_beyond": 0}
+        ideas.submit_file({"mine": {"script": "mine.sh"}}, mine=longer, **keys)
+    assert "1 and 4" not in ideas.write_methods()
+
+
 def test_a_repair_is_no_try(ideas):
     ideas.submit_file({"mine": idea("b")}, mine="[ $2 = 0 ] && exit 1; bash log.sh $1 $2 $3", codes=(1,))
     ideas.submit_file({"mine": idea("b")})
