@@ -25,6 +25,7 @@ from minrl.records.search import describe_dropped_values
 _CHOICE_NOTES = (NoteKind.best_values, NoteKind.removed_values, NoteKind.edge)
 _MAX_COLUMNS = 9  # values. The figure `sensitivity` shows more
 _MAX_ROWS = 20
+_RULED_OUT = " !"
 _EMPTY = "", ""  # the score and the mark of a cell without runs
 
 
@@ -84,6 +85,7 @@ def _format_scores(best: BestValues, difference: PairedDifference) -> list[str]:
                 ", ".join([difference.display_names.name_variant(variant), *format_axis_values(others)]), {}
             )
             mark = f" ({choice.counts[cell]})" if choice.counts[cell] < most else ""
+            mark += _RULED_OUT * (cell in choice.ruled_out)
             row[column] = f"[{text}]" if cell == choice.best else f"{text} ", mark
     if len(values) > _MAX_COLUMNS or not 0 < len(scores) <= _MAX_ROWS:
         return []
@@ -100,8 +102,11 @@ def _format_scores(best: BestValues, difference: PairedDifference) -> list[str]:
     rows += [[name, *format_row(row)] for name, row in scores.items()]
     unit = "" if percentage_point_size(difference) is None else " (%)"
     title = f"Mean {best.endpoint.label}{unit} by {name_axes([first])}; the best{best.limit} is in brackets"
-    if any(widths.values()):
+    marks = "".join(mark for row in scores.values() for _, mark in row.values())
+    if "(" in marks:
         title += f"; (n) marks a mean of only n of the {most} seeds"
+    if _RULED_OUT in marks:
+        title += f";{_RULED_OUT} marks a mean in which a diverged or stopped run counts as the worst score"
     return [title, *align_columns(rows, "l" + "r" * len(headings))]
 
 

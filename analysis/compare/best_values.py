@@ -35,6 +35,7 @@ class VariantChoice:
 
     means, counts: the mean of the endpoint over all runs of each cell that has one, and the number of their units.
     narrowed: the removed values at which the present version has run. Other ones belong to earlier tries.
+    ruled_out: the cells with a run that counts as the worst score.
     """
 
     best: Cell
@@ -43,6 +44,7 @@ class VariantChoice:
     counts: Mapping[Cell, int]
     rivals: Rivals
     narrowed: Sequence[RemovedValue] = ()
+    ruled_out: frozenset[Cell] = frozenset()
 
     @property
     def values(self) -> dict[str, Any]:
@@ -139,7 +141,9 @@ def _choose_cell(
     means = {cell: fmean(scores.by_run[run] for run in ids[cell]) for cell in ids}
     tried_ids = list_tried_ids(runs)
     narrowed = [value for value in removed if any(trial["trial_id"] not in tried_ids for trial in value.trials)]
-    return VariantChoice(best, cells, means, {cell: len(measured[cell]) for cell in ids}, rivals, narrowed)
+    return VariantChoice(
+        best, cells, means, {cell: len(measured[cell]) for cell in ids}, rivals, narrowed, frozenset(lost)
+    )
 
 
 def _has_values(cell: Cell, values: Mapping[str, Any]) -> bool:
