@@ -126,5 +126,7 @@ def _find_turn_boundary_tokens(tokenizer: PreTrainedTokenizerBase) -> dict[int, 
 def _find_hidden_token_ids(tokenizer: PreTrainedTokenizerBase) -> frozenset[int]:
     special_ids = (getattr(tokenizer, f"{name}_id") for name in HIDDEN_TOKEN_NAMES)
     added = tokenizer.added_tokens_decoder.items()
-    marks = (token_id for token_id, token in added if token.special and token.content in TURN_MARKS)
+    fields = str((getattr(tokenizer, "response_template", None) or {}).get("fields"))
+    hidden = TURN_MARKS - {start for start in TURN_START_TOKENS if start in fields}  # one may mark the thinking
+    marks = (token_id for token_id, token in added if token.special and token.content in hidden)
     return frozenset(token for token in (*special_ids, *marks) if token is not None)

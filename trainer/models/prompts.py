@@ -131,7 +131,8 @@ def with_thinking_tags(
     tagged = []
     for problem, prompt in zip(problems, prompts, strict=True):
         marks = () if problem.chat is False or isinstance(problem, Continuation) else find_thinking_marks(tokenizer)
-        tag = find_trailing_thinking_tag(str(tokenizer.decode(prompt[-TAIL_TOKENS:], skip_special_tokens=False)), marks)
+        tail = str(tokenizer.decode(prompt[-TAIL_TOKENS:], skip_special_tokens=False))
+        tag = find_trailing_thinking_tag(tail, marks, problem.prompt)
         is_unchanged = (tag, marks) == (problem.thinking_tag, problem.thinking_marks)
         tagged.append(problem if is_unchanged else replace(problem, thinking_tag=tag, thinking_marks=marks))
     return tagged

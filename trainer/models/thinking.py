@@ -21,9 +21,13 @@ THINKING_TAGS = {
     "<|channel|>analysis": "<|channel|>final<|message|>",  # gpt-oss
     "<|channel|>commentary": "<|channel|>final<|message|>",
     "<|channel>thought": "<channel|>",  # Gemma 4
+    "<|inner_prefix|>": "<|inner_suffix|>",  # Apertus
+    "◁think▷": "◁/think▷",  # Kimi-VL
 }
 _TAG = re.compile("|".join(map(re.escape, {**THINKING_TAGS, **dict.fromkeys(THINKING_TAGS.values())})))
 _OPEN_AT_END = re.compile(rf"({'|'.join(map(re.escape, THINKING_TAGS))})(?:<\|message\|>)?\s*\Z")
+_AFTER_ROLE = re.compile(r"\bassistant\b[\s:|>\]]*([<\[◁][^\n]*\s*[^\n]*)\Z", re.IGNORECASE)
+QUESTION_END_CHARS = 16
 
 
 class VisibleText(NamedTuple):
@@ -92,13 +96,30 @@ def has_thinking_tag(text: str) -> bool:
     return _TAG.search(text) is not None
 
 
-def find_trailing_thinking_tag(prompt: str, marks: ThinkingMarks = ()) -> str:
-    """The opening tag with which a prompt ends, so that the response starts as thinking; empty if there is none."""
+def find_trailing_thinking_tag(prompt: str, marks: ThinkingMarks = (), question: str = "") -> str:
+    """The opening tag that a prompt leaves open, so that the response starts as thinking; empty if there is none.
+
+    Words may follow a tag that stands after the `question`, or right after the assistant's name.
+    """
     if match := _OPEN_AT_END.search(prompt):
         return match[1]
+    header = _find_header(prompt, question)
     for opening, closing in marks:
         if match := re.search(rf"({opening or closing})\s*\Z", prompt, re.DOTALL):
             return match[1] if opening else ""
         if not opening:
-            return OPENING_TAG
-    return ""
+            return "" if re.search(closing, header, re.DOTALL) else OPENING_TAG
+        if (match := re.search(opening, header, re.DOTALL)) and not re.search(
+            closing, header[match.end() :], re.DOTALL
+        ):
+            return match[0]
+    tags = [tag for tag in _TAG.findall(header) if tag in THINKING_TAGS]
+    return tags[-1] if tags and text_after_thinking(header) is None else ""
+
+
+def _find_header(prompt: str, question: str) -> str:
+    """The end of a prompt that is not the user's text."""
+    if match := _AFTER_ROLE.search(prompt):
+        return match[1]
+    end = question.strip()[-QUESTION_END_CHARS:]
+    return prompt.rpartition(end)[2] if end and end in prompt else ""

@@ -21,6 +21,7 @@ MAX_HEADER_CHARS = 64  # between the end of the thinking and the start of the an
 _THINKING_NAME = r"[^\s<>\[\]◁▷/'\"]*(?:think|thought|reason)[^\s<>\[\]◁▷'\"]*"
 _CLOSING_TAG = re.compile(rf"([<\[◁]\|?)/({_THINKING_NAME}[>\]▷])", re.IGNORECASE)
 _TRAILING_OPENING_TAG = re.compile(rf"[<\[◁]{_THINKING_NAME}[>\]▷](?=\s*\Z)", re.IGNORECASE)
+_START_TAG = re.compile(rf"(<\|?(?:start|begin)_({_THINKING_NAME}>))", re.IGNORECASE)
 _LAST_TAG = re.compile(r"[<\[◁][^<\[◁]*\Z")
 
 
@@ -28,9 +29,15 @@ def find_thinking_marks(tokenizer: PreTrainedTokenizerBase) -> ThinkingMarks:
     """Empty if the model has no thinking, or only in the usual tags. Raises `ConfigError` if it has no clear end."""
     template = getattr(tokenizer, "response_template", None) or {}
     fields = template.get("fields", {})
-    if (name := next((name for name in THINKING_FIELDS if name in fields), None)) is not None:
-        return _read_marks(fields[name], fields.get("content", {}), tokenizer.name_or_path or "the model")
+    content, model = fields.get("content", {}), tokenizer.name_or_path or "the model"
+    if names := [name for name in fields if _is_thinking_field(name, "content" in fields)]:
+        return tuple(marks for name in names for marks in _read_marks(fields[name], content, model))
     return _learn_marks(tokenizer, repr(tokenizer.chat_template))
+
+
+def _is_thinking_field(name: str, has_content: bool) -> bool:
+    """Next to the answer in `content`, any text is thinking. Otherwise its name must say so."""
+    return name not in ("content", "role", "tool_calls") and (has_content or bool(re.fullmatch(_THINKING_NAME, name)))
 
 
 def _read_marks(thinking: Mapping[str, Any], content: Mapping[str, Any], model: str) -> ThinkingMarks:
@@ -115,10 +122,13 @@ def _find_opening(prompt: str, before_thought: str) -> str:
 
 
 def _pair_named_tags(text: str) -> Iterator[tuple[str, str]]:
-    """Tags such as ``</seed:think>``, each after the one that it closes."""
+    """Tags such as ``</seed:think>`` or ``<|END_THINKING|>``, each after the one that it closes."""
     for bracket, name in dict.fromkeys(_CLOSING_TAG.findall(text)):
         if not has_thinking_tag(bracket + name):
             yield _escape(bracket + name), _escape(f"{bracket}/{name}")
+    for opening, name in dict.fromkeys(_START_TAG.findall(text)):
+        if closing := re.search(rf"<\|?end_{re.escape(name)}", text, re.IGNORECASE):
+            yield _escape(opening), _escape(closing[0])
 
 
 def _make_unknown_end_error(model: str) -> ConfigError:

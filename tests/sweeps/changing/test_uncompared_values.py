@@ -76,7 +76,7 @@ def test_a_value_that_has_diverged_is_no_lucky_rival(search, key):
     search.submit_file(content | seeds, fault, codes=(0, 1))
     result = search.read_result()
     assert (result["verdict"], result["luck"]) == ("above", 0)
-    assert "! marks a mean in which a diverged" in search.minrl("compare", "week", "--details", "--no-png")
+    assert "! marks a mean in which a diverged" in search.print_result()
     search.submit_file({"variants": VARIANTS, "axes": {"lr": [2]}} | seeds, fault)
     result = search.read_result()
     assert (result["verdict"], result["luck"]) == ("above", 0)

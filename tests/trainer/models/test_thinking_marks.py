@@ -14,6 +14,7 @@ from minrl.core.rollout import Problem, Rollout, Verdict
 from minrl.trainer.models.build import build_character_tokenizer, load_tokenizer
 from minrl.trainer.models.eos_tokens import decode_response
 from minrl.trainer.models.prompts import with_thinking_tags
+from minrl.trainer.models.thinking import find_trailing_thinking_tag
 from minrl.trainer.models.thinking_marks import THINKING_FIELDS
 from minrl.trainer.rewards.grading import grade_rollouts
 from minrl.trainer.tasks.word_problems import WordProblemsTask
@@ -139,3 +140,46 @@ def test_thinking_without_a_known_end_stops_the_trial(tmp_path):
     tokenizer.chat_template = PLAIN + "<deep_thought>"
     with pytest.raises(ConfigError, match=r"cannot find where its thinking ends.*model\.response_template"):
         make_rollout(tokenizer, "[assistant]<deep_thought>", "7")
+
+
+def respond(field, opening, closing):
+    return PLANS | {"fields": {field: {"open": opening, "close": closing}, "content": {}}}
+
+
+@pytest.mark.parametrize(
+    ("template", "header", "opening", "closing"),
+    [
+        (None, "<think>\nOkay,", "", "</think>"),
+        (PLANS, "<plan>Okay,", "", "</plan>"),
+        (PLANS, "<plan></plan>Well,", "<plan>", "</plan>"),
+        (respond("analysis", "<plan>", "</plan>"), "", "<plan>", "</plan>"),
+        (
+            respond("thinking", "<|im_start|>think", "<|im_start|>answer"),
+            "",
+            "<|im_start|>think ",
+            "<|im_start|>answer",
+        ),
+        (None, "", "<|START_THINKING|>", "<|END_THINKING|>"),
+        (None, "", "<|begin_of_thought|>", "<|end_of_thought|>"),
+    ],
+)
+def test_other_forms_of_thinking(template, header, opening, closing):
+    tokenizer = build_byte_tokenizer()
+    tokenizer.add_tokens(["<|im_start|>", "<|START_THINKING|>", "<|END_THINKING|>"], special_tokens=True)
+    tokenizer.chat_template = "{# <|begin_of_thought|> <|end_of_thought|> #}" + PLAIN + header
+    tokenizer.response_template = template
+    prompt = tokenizer.apply_chat_template(QUESTION, tokenize=False)
+    assert not is_correct(tokenizer, prompt, rf"{opening} My answer is \boxed{{7}}")
+    assert is_correct(tokenizer, prompt, rf"{opening} \boxed{{8}} {closing} \boxed{{7}}")
+
+
+@pytest.mark.parametrize(
+    ("question", "tag"),
+    [
+        ("Reason after a <think> tag.", ""),
+        ("User: 3+4?\nAssistant: <think>Okay,", "<think>"),
+        ("An assistant <b>x", ""),
+    ],
+)
+def test_a_tag_in_a_question_opens_nothing(question, tag):
+    assert find_trailing_thinking_tag(question, (), question) == tag

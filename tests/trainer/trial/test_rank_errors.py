@@ -22,7 +22,7 @@ from minrl.trainer.engines.distributed import watcher
 from minrl.trainer.engines.distributed.launch import RankConfig
 from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
 from minrl.trainer.recording.trial_ids import compute_trial_id
-from minrl.trainer.sampling.distributed import RankSampler
+from minrl.trainer.sampling.sampler import Sampler
 from minrl.trainer.trial import build, rank_worker
 from minrl.trainer.trial.run import run_trial
 from tests.command import SERVER
@@ -43,10 +43,10 @@ MESSAGE = "CUDA out of memory. Tried to allocate 2.00 GiB"
 FAULTS: dict[str, tuple[object, str, str]] = {
     "connecting": (TrialProcessGroup, "start_device", ""),
     "loading": (rank_worker, "load_training_models", ""),
-    "sampling": (RankSampler, "sample", "sampling"),
+    "sampling": (Sampler, "sample_together", "sampling"),
     "scoring": (DeepSpeedShard, "_agree_on_num_chunks", "scoring"),  # in the middle of a forward pass
     "updating": (DeepSpeedShard, "_make_backward_fn", ""),
-    "evaluating": (RankSampler, "sample", "evaluating"),
+    "evaluating": (Sampler, "sample_together", "evaluating"),
     "saving a checkpoint": (ShardState, "stage", ""),
     "writing a checkpoint": (deepspeed_state, "atomic_path", ""),
     "saving the policy": (DeepSpeedShard, "_gather_full_weight", "saving"),
