@@ -27,8 +27,8 @@ STATED_OTHERWISE = {
     "brief": {NoteKind.not_tested, NoteKind.cost, NoteKind.skipped_updates},
     "dashboard": {NoteKind.not_tested, NoteKind.skipped_updates},
     "gate": {NoteKind.not_tested, NoteKind.further_doubts},
-    "table": {*RUN_NOTE_KINDS, *NO_TEST_NOTE_KINDS},
-    "methods": {*RUN_NOTE_KINDS},
+    "table": {*RUN_NOTE_KINDS, *NO_TEST_NOTE_KINDS, NoteKind.edge},  # a paper has no advice to its author
+    "methods": {*RUN_NOTE_KINDS, NoteKind.edge},
     "claims": {*RUN_NOTE_KINDS},
 }
 

@@ -2,6 +2,7 @@
 
 import re
 import zipfile
+from decimal import Decimal
 from pathlib import Path
 
 import pytest
@@ -38,7 +39,7 @@ def in_points(cell: str) -> str:
 
     def points(share: re.Match[str]) -> str:
         value = 100 * float(share[0])
-        return f"{value:.{2 if 0.005 <= value < 0.05 else 1}f}"
+        return f"{round(Decimal(value), 9):.{2 if 0.005 <= value < 0.05 else 1}f}"  # ties go to the even digit
 
     return re.sub(r"\d\.\d+", points, cell)
 

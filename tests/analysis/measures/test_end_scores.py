@@ -16,7 +16,7 @@ from minrl.analysis.claims.catalogue import Claim, ClaimCatalogue, ComparisonReq
 from minrl.analysis.claims.evaluate import evaluate_claims
 from minrl.analysis.compare.baseline_table import compare_with_baseline, summarize_row_issues
 from minrl.analysis.compare.comparisons import Comparisons, compare_variants
-from minrl.analysis.compare.contrast import compare_at_all_endpoints, summarize_contrast
+from minrl.analysis.compare.contrast import compare_at_all_endpoints
 from minrl.analysis.figures.findings import describe_baseline_differences
 from minrl.analysis.measures.outcomes import find_end_accuracy_key
 from minrl.analysis.measures.x_axis import XAxis
@@ -25,6 +25,7 @@ from minrl.analysis.runs import Runs
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.extras.gate.baselines import save_baseline
+from tests.analysis.compare.test_contrast import summary
 from tests.analysis.conftest import SCORE
 
 if TYPE_CHECKING:
@@ -81,10 +82,8 @@ def test_each_row_of_a_column_reads_the_evaluation_that_its_pair_has(runs: Runs)
 
 
 def test_the_summary_of_two_variants_uses_the_final_evaluation(runs: Runs) -> None:
-    summary = compare_at_all_endpoints(
-        Comparisons([evaluated(runs, ["mine", "grpo"])], ["mine", "grpo"]), "mine", "grpo"
-    )
-    assert re.match(r"mine is better than grpo by 1\d\.\d points in held-out acc", summarize_contrast(summary))
+    text = summary(evaluated(runs, ["mine", "grpo"]))
+    assert re.match(r"mine is better than grpo by 1\d\.\d points in held-out acc", text)
 
 
 def test_each_test_of_a_claim_names_the_evaluation_that_it_read(runs: Runs) -> None:
@@ -159,8 +158,8 @@ def test_tables_and_figures_lead_with_averaged_weights(runs: Runs) -> None:
         "averaged_score",
         "final_score",
     ]
-    summary = compare_at_all_endpoints(Comparisons([after], ["mine", "grpo"]), "mine", "grpo")
-    assert re.match(r"mine is better than grpo by 3\d\.\d points in held-out acc", summarize_contrast(summary))
+    text = summary(after)
+    assert re.match(r"mine is better than grpo by 3\d\.\d points in held-out acc", text)
     assert summary["end_score"].endpoint == "final held-out accuracy"
     assert re.search(r"\. Held-out accuracy, .*mine \+3\d\.", describe_baseline_differences(after, "grpo"))
     assert find_end_accuracy_key(after, SCORE) == AVERAGED

@@ -256,7 +256,7 @@ def test_endpoint_names_and_descriptions_are_stable() -> None:
     guessed = {f"{section}/guessed_verdicts" for section in ("reward", "val/all", "final/all", "averaged/all")}
     scores = {f"{section}/score" for section in ("reward", "val/all", "final/all", "averaged/all", "base_final/all")}
     others = {"evaluations/*", "averaged/all/power", keys.RESPONSE_LENGTH_MEAN, keys.BATCH_EMPTY_UPDATES}
-    assert set(KEY_PATTERNS) == trained | base | after | guessed | scores | others
+    assert set(KEY_PATTERNS) == trained | base | after | guessed | scores | others | set(keys.WEIGHT_SUMS)
 
 
 @pytest.mark.parametrize(
