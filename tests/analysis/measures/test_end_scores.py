@@ -160,7 +160,10 @@ def test_tables_and_figures_lead_with_averaged_weights(runs: Runs) -> None:
     ]
     text = summary(after)
     assert re.match(r"mine is better than grpo by 3\d\.\d points in held-out acc", text)
-    assert summary["end_score"].endpoint == "final held-out accuracy"
+    assert (
+        compare_at_all_endpoints(Comparisons([after], ["mine", "grpo"]), "mine", "grpo")["end_score"].endpoint
+        == "final held-out accuracy"
+    )
     assert re.search(r"\. Held-out accuracy, .*mine \+3\d\.", describe_baseline_differences(after, "grpo"))
     assert find_end_accuracy_key(after, SCORE) == AVERAGED
 

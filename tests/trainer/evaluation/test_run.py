@@ -196,11 +196,9 @@ def test_a_trial_that_is_not_done_has_nothing_to_evaluate(trial: Path) -> None:
 
 
 @pytest.mark.long
-def test_chunks_keep_the_problem_order_and_report_progress(policies: Policies, prepared: Prepared) -> None:
-    settings = [
-        "rollout=transformers",
-        "rollout.max_tokens_in_flight=1500",
-    ]  # of 4 x (101 + 20): three problems a chunk
+def test_chunks_keep_the_problem_order_and_report_progress(policies: Policies, prepared: Prepared, monkeypatch) -> None:
+    monkeypatch.setattr("minrl.trainer.evaluation.sampling.problems_per_sampler_call", lambda *_: 3)
+    settings = ["rollout=transformers"]
     asked = EvaluationRequest(str(policies(200, 0)), settings, [str(prepared("d", range(8)))], max_response_length=20)
     planned = plan_evaluation(asked)
     told: list[SamplingProgress] = []

@@ -427,10 +427,10 @@ def test_a_loss_that_is_not_finite_ends_a_trial_as_diverged(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("rollout", "told"), [("native", "log-probabilities"), ("transformers", "logits")])
+@pytest.mark.parametrize("rollout", ["native", "transformers"])
 @pytest.mark.parametrize(("every", "step"), [(1, 1), (5, 2)])
 def test_a_policy_that_gives_no_probabilities_any_more_has_diverged(
-    rollout: str, told: str, every: int, step: int, tmp_path: Path, tiny_config: Compose, bases_dir: Path
+    rollout: str, every: int, step: int, tmp_path: Path, tiny_config: Compose, bases_dir: Path
 ) -> None:
     """Its weights are finite, but too large to compute with: seen in an evaluation, or when the next step samples."""
     once = ("trainer.updates_per_step=1", f"rollout={rollout}", f"evaluation.every={every}")
@@ -438,7 +438,7 @@ def test_a_policy_that_gives_no_probabilities_any_more_has_diverged(
     assert status is not None
     assert (status.state, status.reason) == (
         LifecycleState.diverged,
-        f"step {step}: the policy's {told} are not finite",
+        f"step {step}: the policy's logits are not finite",
     )
 
 
