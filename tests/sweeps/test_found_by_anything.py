@@ -27,7 +27,7 @@ FOUND = {  # a file, and a part of what is said
         "these are 10,002 trials",
     ),
     "more trials than a search may add": (
-        GOOD.replace("[0, 1]", str(list(range(2000)))) + "search: {optim.lr: [1e-5, 1e-4, 1e-3]}",
+        GOOD.replace("[0, 1]", str(list(range(4000)))) + "search: {optim.lr: [1e-5, 1e-4, 1e-3]}",
         "lower search_beyond",
     ),
     "more evaluations than a sweep has": (
