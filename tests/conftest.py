@@ -190,6 +190,13 @@ def checked_here(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(GraderProcessPool, "run_requests", ask)
 
 
+@pytest.fixture(autouse=True, scope="module")
+def without_configurations_of_other_files() -> None:
+    """Stored configurations are cached, and a test may have read one while it had patched something."""
+    if (composing := sys.modules.get("minrl.config.compose")) is not None:
+        composing._CONFIG_CACHE.clear()
+
+
 @pytest.fixture(autouse=True)
 def without_signal_delay(monkeypatch: pytest.MonkeyPatch) -> None:
     """pytest has child processes, so each step with custom code in this process would wait for a signal."""

@@ -14,7 +14,7 @@ URI = "sqlite:///mlflow.db"
 
 @pytest.fixture
 def start_trial(tmp_path, monkeypatch):
-    monkeypatch.setattr(trainer, "import_trainer", lambda: lambda *arguments, **options: iter(["status"]))
+    monkeypatch.setattr(trainer, "import_trainer", lambda: lambda *arguments, **options: (status for status in [None]))
     config, identity = compose(["scale=tiny"]), TrialIdentity("sweep", "grpo", 0, "id")
     return lambda tracking: trainer.BuiltInTrainer().train(Attempt(config, identity, tmp_path, tmp_path, tracking))
 
@@ -33,4 +33,4 @@ def test_a_broken_mlflow_does_not_end_the_trial(start_trial, monkeypatch):
 
     monkeypatch.delenv(STRICT_VARIABLE, raising=False)
     monkeypatch.setattr(trainer, "import_mlflow", import_broken_mlflow)
-    assert list(start_trial(MlflowTarget(URI))) == ["status"]
+    assert list(start_trial(MlflowTarget(URI))) == [None]
