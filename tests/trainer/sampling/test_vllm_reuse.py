@@ -70,6 +70,7 @@ def test_the_next_model_gets_none_of_the_weights_and_ends_of_the_last(tmp_path, 
         if name == "first":
             model.generation_config.eos_token_id = list(range(model.config.vocab_size))
         model.save_pretrained(tmp_path / name)
+        tokenizer.save_pretrained(tmp_path / name)
 
     def open_sampler(name):
         return closing(build_vllm(tmp_path / name, config, prompt_tokens=20))
