@@ -32,7 +32,7 @@ from minrl.records.plan import EMPTY_PLAN
 
 Settings = Mapping[str, Any]  # those of one run, without the ones that it has not set
 _UNSET = "none"
-_PRESET_SECTIONS = ("algorithm", "rollout", "engine")  # the model and the task have rows of their own
+_PRESET_SECTIONS = ("algorithm", "rollout", "engine")  # the model and the task have separate rows
 _CLIP_RANGE, _LEARNING_RATE = "Clip range", "Learning rate"
 LR, LR_SCALE = "optim.lr", "optim.lr_scale"
 _AGGREGATIONS: dict[str, str] = {

@@ -17,7 +17,7 @@ class Family:
         has_plain_logits: Its logits are the head's output, so loading needs no pass to find out (`logit_transforms`).
         has_llama_layers: Its layers have Llama's norms and gated SiLU (`fused_kernels`).
         decodes_natively: They also have the attention that `trainer.sampling.decoding.network` computes.
-        has_mamba_layers: peft refuses to adapt their `out_proj`.
+        has_mamba_layers: peft cannot adapt their `out_proj`.
     """
 
     shares_prefixes: bool = False

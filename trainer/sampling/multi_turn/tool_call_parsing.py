@@ -1,6 +1,6 @@
 """Reads tool calls from what the model wrote, and checks their arguments.
 
-In a chat, a response template parses the text. Plain text has a form of its own: ``[add(12, 7)]``.
+In a chat, a response template parses the text. Plain text has another form: ``[add(12, 7)]``.
 Any text gives a result here. What cannot be run becomes a malformed call, whose result says why.
 """
 
